@@ -134,7 +134,7 @@ func (c *ClusterConfig) HasDomain() bool { return c.Key.Domain != "" }
 // QueueLimits limits the queue of requests that wait for a member. The zero
 // value means no queue.
 type QueueLimits struct {
-	// longest wait of a request; a long upload keeps waiting if its client leaves; 0s: no queue
+	// longest wait of a request; a long upload keeps waiting if its client leaves; 0s: no queue, and the refused requests count as demand, also those above a rate
 	MaxWait time.Duration `key:"time" default:"60s"`
 	// largest number of requests in the queue
 	Requests int `key:"requests" default:"1000" min:"1" max:"100000"`

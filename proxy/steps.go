@@ -6,6 +6,7 @@ import (
 
 	"jetway/tenant"
 	"jetway/tenant/admission"
+	"jetway/tenant/meter"
 )
 
 // decide takes a request through all steps before a member is chosen, until one returns a fault. f is
@@ -140,11 +141,22 @@ func (x *exchange) lacksMember() fault {
 		return noFault
 	case !r.dryRun:
 		r.decision.Cluster.State.Unavailable.Add(1)
-		if f == noMember && !r.isPassedOn() && r.table.MayOrderMembers(&r.decision) { // an elastic cluster without a queue must wake too
+		if f == noMember && !r.isPassedOn() && r.table.MayOrderMembers(&r.decision) && r.hasQuotaLeft() { // an elastic cluster without a queue must wake too
 			r.decision.Cluster.State.LoadMeter.Refused.Add(1)
 		}
 	}
 	return f
+}
+
+// hasQuotaLeft counts nothing.
+func (r *request) hasQuotaLeft() bool {
+	plan := r.quotaPlan()
+	if plan == nil || !r.obeysQuota() {
+		return true
+	}
+	var room [meter.LabelMax]byte
+	_, admitted := r.server.meter.Admit(r.appendLabel(room[:0]), r.decision.Service(), plan, false)
+	return admitted
 }
 
 // admit applies the limits of tenant and client. The request counts from now on, until endCount.

@@ -163,7 +163,7 @@ func ParseTokens(text string) ([]operator, error) {
 			return nil, problem.New(fmt.Sprintf("line %d is invalid", n), `"TOKEN", "NAME TOKEN" or "NAME TOKEN read"`)
 		case len(t.name) >= 7 && strings.Trim(t.name, "<|>") == "":
 			return nil, problem.New(fmt.Sprintf("line %d is the mark of a merge conflict", n), "only tokens")
-		case len(words) == 1 && strings.Contains(line, secret+" ") && strings.Trim(secret, "abcdefghijklmnopqrstuvwxyz-_.@") == "": // from a template with an empty variable
+		case isOfFailedTemplate(line, secret, len(words)):
 			return nil, problem.New(fmt.Sprintf("line %d seems to have a name without its token", n), "the token after the blank, or no blank")
 		case len(secret) < tokenSizeMin:
 			return nil, problem.New(fmt.Sprintf("line %d has a token of %d bytes", n, len(secret)), fmt.Sprintf("at least %d, such as those of jetway keygen admin", tokenSizeMin))
@@ -182,6 +182,13 @@ func ParseTokens(text string) ([]operator, error) {
 		return nil, errors.New("it contains no token")
 	}
 	return all, nil
+}
+
+// isOfFailedTemplate reports whether a line has a variable in place of its token, or only a name and the blank after it.
+func isOfFailedTemplate(line, secret string, words int) bool {
+	isName := strings.Trim(secret, "abcdefghijklmnopqrstuvwxyz-_.@") == "" || len(secret) < 32 && strings.ContainsAny(secret, "-_.@")
+	return strings.HasPrefix(secret, "${") && strings.HasSuffix(secret, "}") ||
+		words == 1 && isName && (strings.Contains(line, secret+" ") || strings.Contains(line, secret+"\t"))
 }
 
 // identify returns the operator who sent a request, false if there is no proof.

@@ -20,7 +20,8 @@ func dashboardCommand() *cobra.Command {
 you in without a token. It works once and for 5 minutes, so do not share it.
 
 This login can change nothing. At admin.host, the dashboard needs a token instead.
-A proxy that puts it below a path must add that path to the cookie.`,
+A proxy that puts admin.address below a path must add that path to the cookie.
+One with its own login must not pass its Authorization header on.`,
 		Example: "  jetway dashboard",
 		Args:    noArguments,
 	}

@@ -37,7 +37,7 @@ func (d *decoder) checkLogins(c *Config, clusters []clusterAt) {
 			d.problem(f.at, fmt.Sprintf("forward_auth asks %s, which no service has", s.ClusterID()), "a domain and sub-domain of services")
 		case clusters[i].MemberProtocol == balancer.MemberHTTP2:
 			d.problem(f.at, fmt.Sprintf("forward_auth speaks HTTP/1.1, but %s has member_protocol h2", s.ClusterID()), "another sub-domain, or url")
-		case clusters[i].Queue.MaxWait > 0 && c.scaling[s.ClusterID()].Settings.Min == 0:
+		case clusters[i].Elastic && c.scaling[s.ClusterID()].Settings.Min == 0:
 			d.warn(f.at, fmt.Sprintf("forward_auth starts no member of %s, so its requests get 503 while there is none", s.ClusterID()), "min_app_instances: 1 there")
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// writerPauseMax is how long a program can have a file open without writing, and still count as its writer.
+// writerPauseMax is how long an edit waits for a program that has the file open, but writes nothing.
 const writerPauseMax = 10 * time.Second
 
 // Edit is the change of a file that other programs write too, without a lock.
@@ -35,6 +35,9 @@ func (e Edit) Replace(perm fs.FileMode, text string) error {
 		_, err := f.WriteString(text)
 		if err == nil {
 			err = f.Sync() // first, because it takes long
+		}
+		if err == nil && isOpenForWriting(e.path) {
+			err = errors.New("another program has it open for writing; try again when that has ended")
 		}
 		if err == nil && statFile(e.path) != e.before {
 			err = errors.New("another program has changed it meanwhile; try again")

@@ -37,7 +37,9 @@ func TestEditWaitsForWriter(t *testing.T) {
 				f.WriteString("x")
 			}
 		}()
-		BeginEdit(path)
+		if err := BeginEdit(path).Replace(0o600, "lost"); err == nil {
+			t.Error("it is replaced while it is open")
+		}
 		if got, _ := os.ReadFile(path); string(got) != "xxx" {
 			t.Errorf("it begins at %q", got)
 		}

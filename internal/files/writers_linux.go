@@ -16,5 +16,5 @@ func isOpenForWriting(path string) bool {
 		return false
 	}
 	_, err = unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, unix.F_RDLCK)
-	return err == unix.EAGAIN
+	return err == unix.EAGAIN && unix.Flock(fd, unix.LOCK_SH|unix.LOCK_NB) == nil // a script can open it only to lock it
 }
