@@ -17,7 +17,7 @@ func ownReaders() map[string][]string {
 		"internal/compat/", "internal/files/",
 		"internal/sqlite/", "internal/store/",
 		// files of the system, and locks
-		"app/admin/processmetrics.go", "app/autoscale/driver/process_linux.go", "app/cli/cutover.go", "app/cli/guard/guard.go", "app/cli/guard/cpu.go", "app/cli/tenantsfile.go",
+		"app/admin/processmetrics.go", "app/autoscale/driver/process_linux.go", "app/cli/cutovercopy.go", "app/cli/guard/guard.go", "app/cli/guard/cpu.go", "app/cli/tenantsfile.go",
 		"app/cli/guard/lock.go", "internal/cgroup/", "internal/command/processes.go", "internal/kubernetes/access.go", "internal/kubernetes/volume.go",
 		// the bytes as they are saved, for a hash or a copy
 		"app/config/config.go", "app/config/shared.go", "app/config/wso2/server.go"}
