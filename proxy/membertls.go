@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
 	"slices"
@@ -215,6 +216,8 @@ func (p *endpointPool) expireHostPools(now time.Time) {
 func (p *endpointPool) handshake(ctx context.Context, conn net.Conn) (*tls.Conn, error) {
 	if s := tcp.TCP(conn); s != nil && p.http2 != nil {
 		conn = &countedStream{Stream: s}
+	} else if plain, is := conn.(*net.TCPConn); is {
+		conn = &endNotingConn{TCPConn: plain}
 	}
 	tc := tls.Client(conn, p.tls.Config)
 	err := tc.HandshakeContext(ctx)
@@ -226,6 +229,20 @@ func (p *endpointPool) handshake(ctx context.Context, conn net.Conn) (*tls.Conn,
 		return nil, fmt.Errorf("%w: %w", errHandshake, err)
 	}
 	return tc, nil
+}
+
+// endNotingConn gives a connection without an event loop the method AtEnd of a tcp.Socket, for upload.hidesBreak.
+type endNotingConn struct {
+	*net.TCPConn
+	atEnd bool
+}
+
+func (c *endNotingConn) AtEnd() bool { return c.atEnd }
+
+func (c *endNotingConn) Read(b []byte) (int, error) {
+	n, err := c.TCPConn.Read(b)
+	c.atEnd = err == io.EOF
+	return n, err
 }
 
 // noteTLSError remembers and logs an error of a handshake or a read, if it is a tlsRefusal. With

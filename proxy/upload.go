@@ -328,8 +328,8 @@ func (u *upload) write(piece []byte) bool {
 // With TLS the end can be the member's close_notify. Package tls reports it like a plain end, but does not read beyond it.
 func (u *upload) hidesBreak(mc *memberConn) bool {
 	u.stop(mc)
-	s, hasLoop := mc.tcpConn().(*tcp.Socket)
-	return u.broken && (mc.pool.tls == nil || hasLoop && s.AtEnd())
+	below, knowsEnd := mc.tcpConn().(interface{ AtEnd() bool })
+	return u.broken && (mc.pool.tls == nil || knowsEnd && below.AtEnd())
 }
 
 // readFault returns the fault for a failed read from the client.
