@@ -20,6 +20,7 @@ type Check struct {
 	goodInARow int  // good checks in a row
 	badInARow  int  // bad checks in a row
 	hangs      bool // the last one was not even refused
+	hasPassed  bool // one with this type, path and host has
 	status     CheckStatus
 	// failingEndpoint is the endpoint at which requests fail in a row, and
 	// failureText describes this. The next check decides whether the member has
@@ -63,6 +64,7 @@ type CheckResult struct {
 	Err                   error         // nil: the member is healthy
 	Refused               bool          // the connection was refused: this counts like a refused connection of a request
 	NoResponse            bool          // no connection or no response
+	HungUp                bool          // it failed before the member had sent a byte
 	RequestSent           bool          // the check has sent a request and waited for a response, not only connected
 	TestedFailingEndpoint bool          // CheckTarget.FailingEndpoint was set
 	KnownGoodRequestErr   error         // the check passed, but CheckTarget.KnownGoodRequest fails now
@@ -100,6 +102,8 @@ func (u *Upstream) setCheck(sub string, t CheckTarget, now int64) *Check {
 		}
 	}
 	t.Member = u.Member()
+	was := &c.target.Health
+	c.hasPassed = c.hasPassed && was.Type == h.Type && was.Path == h.Path && was.Host == h.Host
 	c.target = t
 	c.status.Type = h.Type
 	return c
@@ -197,6 +201,9 @@ func (c *Check) RecordResult(now int64, r CheckResult) (untilNext time.Duration)
 	}
 	u.mu.Lock()
 	h := c.target.Health
+	// A port forwarder hangs up if its server is dead. So does a healthy server that dislikes the host or path of a check.
+	r.NoResponse = r.NoResponse || r.HungUp && (h.Type == CheckTCP || c.hasPassed)
+	c.hasPassed = c.hasPassed || r.Err == nil
 	c.updateStatusLocked(now, &r)
 	good, bad := c.goodInARow, c.badInARow
 	decides, failure := r.TestedFailingEndpoint && c.failingEndpoint != nil && u.flags.Load()&ejectedFlags == 0, c.failureText

@@ -28,6 +28,7 @@ func (r *Router) InheritSilentMembers(all map[string]string) {
 		isSilent = isSilent && (c.target.Health.Type == CheckTCP || c.status.Checks == 0)
 		h, result := c.target.Health, CheckResult{Err: errors.New(why), NoResponse: true}
 		if isSilent {
+			c.hasPassed = true // so that it stays out if it hangs up
 			c.updateStatusLocked(r.now(), &result)
 		}
 		if u.mu.Unlock(); isSilent {

@@ -13,6 +13,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -73,14 +74,15 @@ func (p *Prober) probe(ctx context.Context, j *job, t *balancer.CheckTarget, sen
 	if deadline, ok := ctx.Deadline(); ok {
 		conn.SetDeadline(deadline)
 	}
-	h := &t.Health
+	h, watched := &t.Health, &watchedConn{Conn: conn}
+	conn = watched
 	sendRequest = sendRequest || h.Type == balancer.CheckHTTP || h.Type == balancer.CheckGRPC
 	if h.Type == balancer.CheckTLS || t.Endpoint.TLS && sendRequest {
 		c, err := p.handshake(ctx, conn, j, t.Endpoint, h.Host)
 		if h.Type == balancer.CheckTCP && t.Endpoint.MemberTLS.HostAsSNI && refusesName(err) { // it may accept only the names that clients use
 			return balancer.CheckResult{RequestSent: true, Detail: "responds", Took: time.Since(began)}, true
 		} else if err != nil {
-			return balancer.CheckResult{Err: shortError(err, t), NoResponse: timedOut(err), RequestSent: true}, true
+			return balancer.CheckResult{Err: shortError(err, t), NoResponse: timedOut(err), HungUp: !watched.hasData.Load(), RequestSent: true}, true
 		}
 		conn = c
 	}
@@ -102,13 +104,27 @@ func (p *Prober) probe(ctx context.Context, j *job, t *balancer.CheckTarget, sen
 		r.Detail, r.RequestSent = "connected", false
 	}
 	if err != nil {
-		r.Err, r.NoResponse = shortError(err, t), timedOut(err)
+		r.Err, r.NoResponse, r.HungUp = shortError(err, t), timedOut(err), !watched.hasData.Load()
 	}
 	r.Took = time.Since(began)
 	if sendRequest && !r.NoResponse {
 		readRest(conn, t.Endpoint)
 	}
 	return r, true
+}
+
+// watchedConn notes whether the member has sent anything.
+type watchedConn struct {
+	net.Conn
+	hasData atomic.Bool // HTTP/2 reads in a goroutine of its own
+}
+
+func (c *watchedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > 0 {
+		c.hasData.Store(true)
+	}
+	return n, err
 }
 
 // readRest reads the rest of a response, as far as it arrives soon. Otherwise the
