@@ -328,7 +328,9 @@ func endBlocks(c *Call, in *whomToBlock) (*BlockList, error) {
 		c.noteOtherBlock(list[i], in.Tenant)
 		c.notes = slices.Compact(c.notes)
 	}
-	v.Count = len(v.Blocks)
+	if v.Count = len(v.Blocks); id == 0 {
+		c.noteBlocksOfTenants(list)
+	}
 	c.Audit().Strs("address", in.Addresses).Str("tenant", in.Tenant).Msg("operator ended the block of an address")
 	return v, nil
 }
@@ -340,11 +342,30 @@ func (c *Call) noteOtherBlock(ended balancer.Block, name string) {
 		name string
 	}{{}, {ended.Tenant, name}} {
 		if other, found := c.Router.Blocks.Find(ended.Network.Addr(), whom.id, time.Now().UnixNano()); found {
-			b := Block{Address: value.FormatNetwork(other.Network), Tenant: whom.name}
-			c.Note(fmt.Sprintf("%s is still blocked%s; %q ends this", b.Address, b.forWhom(), b.endCommand()))
+			c.noteBlock(Block{Address: value.FormatNetwork(other.Network), Tenant: whom.name})
 			return
 		}
 	}
+}
+
+// noteBlocksOfTenants names the blocks of single tenants that an end for all leaves in effect.
+func (c *Call) noteBlocksOfTenants(ended []balancer.Block) {
+	networks := map[netip.Prefix]bool{}
+	for _, b := range ended {
+		networks[b.Network] = true
+	}
+	for _, r := range c.blocksOfTenants() {
+		if key := parseBlockKey(r.Key); networks[key.Network] && len(c.notes) < 10 {
+			if b, ok := blockOf(r); ok {
+				b.Tenant = c.nameOfToday(b.Tenant, key.Tenant)
+				c.noteBlock(b)
+			}
+		}
+	}
+}
+
+func (c *Call) noteBlock(b Block) {
+	c.Note(fmt.Sprintf("%s is still blocked%s; %q ends this", b.Address, b.forWhom(), b.endCommand()))
 }
 
 func printBlocks(ended bool) func(Response) []string {
