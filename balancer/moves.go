@@ -54,6 +54,8 @@ type MoveProgress struct {
 type moveSet struct {
 	byTenant sync.Map // from the ID to a list that never changes, the latest move first
 	tenants  atomic.Int64
+	renamed  atomic.Pointer[map[tenant.ID]string] // see FindRenamedMovers
+	scanFrom atomic.Int64                         // when that may read the directory again, in Unix nanoseconds
 }
 
 func (s *moveSet) isEmpty() bool { return s.tenants.Load() == 0 }
@@ -145,6 +147,39 @@ func (r *Router) EachMove(f func(*Move)) {
 			f(&m.Move)
 		}
 	}
+}
+
+// FindRenamedMovers looks for the tenants that no longer have the name in their move. If there are any, it reads the whole directory.
+func (r *Router) FindRenamedMovers() {
+	t, names, isMissing := r.Table(), map[tenant.ID]string{}, false
+	r.EachMove(func(m *Move) {
+		f := t.peekMover(m.Tenant, m.ID)
+		if isFound := f.Identity() == m.ID; m.ID > 0 && (!isFound || string(f.Name()) != m.Tenant) {
+			names[m.ID], isMissing = m.Tenant, isMissing || !isFound
+		}
+	})
+	began := time.Now()
+	if !isMissing || began.UnixNano() < r.moves.scanFrom.Load() {
+		return
+	}
+	t.tenants.Scan(func(f *tenant.Found) {
+		if names[f.ID] != "" {
+			names[f.ID] = string(f.Name())
+		}
+	})
+	r.moves.renamed.Store(&names)
+	r.moves.scanFrom.Store(began.Add(100 * time.Since(began)).UnixNano()) // one that no cache has stays missing
+}
+
+// peekMover is Resolver.Peek, but with the name of today if FindRenamedMovers has found one.
+func (t *Table) peekMover(name string, id tenant.ID) tenant.Found {
+	f := t.tenants.Peek(name)
+	if renamed := t.moves.renamed.Load(); f.Identity() != id && renamed != nil && (*renamed)[id] != "" {
+		if today := t.tenants.Peek((*renamed)[id]); today.Identity() == id {
+			return today
+		}
+	}
+	return f
 }
 
 // Moves returns the current moves with their counts, the latest first.

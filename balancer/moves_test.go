@@ -220,6 +220,22 @@ func TestMoveIgnoresHeirOfName(t *testing.T) {
 	}
 }
 
+func TestMoveFollowsRename(t *testing.T) {
+	for listed, isComplete := range map[string]bool{"acme": false, "apex": true} {
+		cfg, _, members := threeServices(t)
+		cfg.Clusters[2].Tenants = []string{listed}
+		list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 6}, {Name: "apex", ID: 5}}, nil)
+		cfg.Tenants, _ = tenant.NewResolver(tenant.Config{}, list)
+		r, m := newRouter(t, cfg, members...), Move{ID: 5, Tenant: "acme", Begun: true, Service: "a", From: "shared", To: "a1"}
+		r.SetMove(m, true)
+		for range 2 {
+			if r.FindRenamedMovers(); r.Table().IsComplete(&m) != isComplete {
+				t.Errorf("the new domain lists %s, want complete: %v", listed, isComplete)
+			}
+		}
+	}
+}
+
 func TestEndedCutoverVoidsEarlierMove(t *testing.T) {
 	cfg, _, members := threeServices(t)
 	r, now := newRouter(t, cfg, members...), time.Now()
@@ -231,6 +247,20 @@ func TestEndedCutoverVoidsEarlierMove(t *testing.T) {
 		m := Move{ID: 5, Tenant: "t5", Since: now.Add(later), Service: "a", From: "shared", To: "a1"}
 		if r.Table().IsComplete(&m) != (later < 0) {
 			t.Errorf("a move %v after the cutover", later)
+		}
+	}
+}
+
+func TestStandInCutover(t *testing.T) {
+	cfg, _, members := threeServices(t)
+	r, book, at := newRouter(t, cfg, members...), orders.NewBook(store.New(store.Options{})), time.Now().UnixMilli()
+	r.opts.Orders = book
+	r.rebuildLocked()
+	book.Merge(func(string) tenant.ID { return 5 }, &orders.Record{Tenant: "t5", ChangedAt: at, Places: map[string]orders.Place{"a": {Number: at, Cutover: at, Was: "a1", FilesAt: at}}})
+	for filesAt, want := range map[int64]string{at - 1: "a1", at: ""} {
+		book.FilesAt.Store(filesAt)
+		if got := r.Table().StandInCutover(book.Of([]byte("t5"), 5)); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -227,6 +227,23 @@ func (t *Table) StrandingCutover(record orders.Orders) (c Cutover, ok bool) {
 	return c, false
 }
 
+// StandInCutover returns the domain in which an ended cutover keeps a tenant against older files; empty: none does.
+func (t *Table) StandInCutover(record orders.Orders) (domain string) {
+	if record.LastCutover() == 0 {
+		return ""
+	}
+	for _, h := range t.hosts {
+		if service := h.serviceOfCutover(record); record.PlaceIn(service).Domain != "" || t.orders.DomainOf(record, service) == "" {
+			continue
+		}
+		f := t.tenants.Peek(record.Tenant())
+		if p := t.PlaceOf(h, &f); f.Outcome != tenant.NotCached && p.By == ByCutover && p.Cluster != t.released(h, &f, t.ConfiguredPlace(h, &f)).Cluster {
+			domain = max(domain, p.domain(), p.Missing)
+		}
+	}
+	return domain
+}
+
 // LostCutover returns the service and domain of the last cutover of a tenant, if that service is gone and the tenant is therefore
 // no longer in the domain. So it is after a service has got another name.
 func (t *Table) LostCutover(record orders.Orders) (service, domain string) {

@@ -29,7 +29,6 @@ move in each service.
 
 Afterwards, change the configuration or the directory, so that it says the same.
 The move ends when both are done. With peers, run the command on one of them.
-After a rename of the tenant, the move can stay until you run --undo.
 A cutover outranks a move at a load balancer that has not heard of it yet.
 
 If each domain has its own data, use --cutover: then the two domains never serve

@@ -226,6 +226,7 @@ const settleMax = 2000
 // endMoves ends the moves that are complete at every load balancer.
 func (e *Env) endMoves(ctx context.Context) {
 	defer e.Store.BeginSettling()()
+	e.Router.FindRenamedMovers()
 	var complete []store.Record
 	t := e.Router.Table()
 	e.Router.EachMove(func(m *balancer.Move) {

@@ -322,10 +322,16 @@ func stateWords(s orders.State) string {
 	return words
 }
 
-// lostCutovers names the first tenants that are back with their old members, because the service of their cutover is gone, and
-// those that get 503, because its domain is.
+// lostCutovers names the first tenants that are back with their old members, because the service of their cutover is gone,
+// those that get 503, because its domain is, and those whose place the files have missed.
 func lostCutovers(t *balancer.Table) (list []problem.Problem) {
 	for o := range t.Orders().All() {
+		if len(list) >= 10 {
+			break
+		}
+		if domain := t.StandInCutover(o); domain != "" {
+			list = append(list, problem.TenantConflict.Sayf("tenant %s stays in %s, because the files here are older than its cutover; bring them up to date, or save the configuration again if they are right", o.Tenant(), domain).OfTenant(o.Tenant()))
+		}
 		if !o.IsPlaced() {
 			continue
 		}
@@ -335,9 +341,6 @@ func lostCutovers(t *balancer.Table) (list []problem.Problem) {
 		if c, ok := t.StrandingCutover(o); ok {
 			list = append(list, problem.TenantConflict.Sayf(`tenant %s gets 503, because a cutover has put it in domain %s, which does not exist here; add the domain again, or run "jetway move %[1]s --to DOMAIN --cutover -- COMMAND"`,
 				o.Tenant(), c.Domain).OfTenant(o.Tenant()))
-		}
-		if len(list) >= 10 {
-			break
 		}
 	}
 	return list

@@ -89,7 +89,7 @@ func (p Pause) services() []string {
 type Place struct {
 	Number  int64  `json:"number"`
 	Domain  string `json:"domain,omitempty"`  // empty: the configuration decides again
-	Cutover int64  `json:"cutover,omitempty"` // its number; while Domain is set, moves from before it are void
+	Cutover int64  `json:"cutover,omitempty"` // its number; moves from before it are void
 	ID      string `json:"id,omitempty"`      // of the cutover
 	By      string `json:"-"`
 	// Was is the Domain before the configuration decided again. It goes on deciding at a load balancer whose files are
