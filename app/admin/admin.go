@@ -213,7 +213,7 @@ type stats struct {
 
 const (
 	bodySizeMax        = 64 << 10
-	headerSizeMax      = 80 << 10        // a block can have 1,000 IPv6 networks in its URL
+	headerSizeMax      = 64 << 10        // a block can have 1,000 IPv6 networks in its URL
 	stopTimeout        = 2 * time.Second // for running responses when the server stops
 	requestSlotTimeout = 5 * time.Second // to wait for one of requestSlotsMax places
 )
