@@ -177,6 +177,22 @@ func TestOtherFile(t *testing.T) {
 	f(file+".other", 1, "--admin", address)
 }
 
+// TestTenantsOfAnotherFile: the configuration in the working folder says whose tenants are meant.
+func TestTenantsOfAnotherFile(t *testing.T) {
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if printJSON(w, admin.Version{Name: "live", ConfigFile: "/live.conf"}); r.Method != http.MethodGet {
+			t.Errorf("%s %s", r.Method, r.URL)
+		}
+	}))
+	defer api.Close()
+	t.Chdir(t.TempDir())
+	os.WriteFile("loadbalancer.conf", fmt.Appendf(nil, "loadbalancer: {admin: {address: %q}}\ntenants: {directory: {store: true}}\nservices: {a: {hosts: [a.test], domains: {a: {}}}}\n", api.Listener.Addr()), 0o600)
+	var out bytes.Buffer
+	if code := execute([]string{"tenants", "remove", "acme"}, &out, &out); code != 1 || !strings.Contains(out.String(), "which uses /live.conf") {
+		t.Errorf("exit code %d: %s", code, &out)
+	}
+}
+
 // TestCheckPrintRoundTrip: the output of --print is a valid configuration with
 // the same meaning.
 func TestCheckPrintRoundTrip(t *testing.T) {

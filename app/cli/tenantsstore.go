@@ -40,8 +40,11 @@ func orInStore(c *cobra.Command, viaAPI func(a *apiCall, args []string) error) *
 	c.RunE = func(c *cobra.Command, args []string) error {
 		a.file, _ = c.Flags().GetString("config")
 		a.output, a.fileGiven = outputFormat(c.Flags().Lookup("output").Value.String()), c.Flags().Changed("config")
-		if toStore, _ := c.Flags().GetBool("store"); a.address == "" && !toStore && !usesStore(c.Context(), a.file) {
-			return onFile(c, args)
+		if toStore, _ := c.Flags().GetBool("store"); a.address == "" && !toStore {
+			if !usesStore(c.Context(), a.file) {
+				return onFile(c, args)
+			}
+			a.fileGiven = true // these are the tenants of this file, and another Jetway can have its admin address
 		}
 		if err := a.setUp(c.ErrOrStderr()); err != nil {
 			return &usageError{err, c.CommandPath()}
