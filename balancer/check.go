@@ -20,7 +20,6 @@ type Check struct {
 	goodInARow int  // good checks in a row
 	badInARow  int  // bad checks in a row
 	hangs      bool // the last one was not even refused
-	hasPassed  bool // one with this type, path and host has
 	status     CheckStatus
 	// failingEndpoint is the endpoint at which requests fail in a row, and
 	// failureText describes this. The next check decides whether the member has
@@ -42,6 +41,8 @@ type CheckTarget struct {
 	// is one.
 	FailingEndpoint  *Endpoint
 	KnownGoodRequest *KnownGoodRequest
+
+	cluster *ClusterState
 }
 
 // CheckReasonPrefix begins the reason for a state that comes from a health check.
@@ -102,8 +103,6 @@ func (u *Upstream) setCheck(sub string, t CheckTarget, now int64) *Check {
 		}
 	}
 	t.Member = u.Member()
-	was := &c.target.Health
-	c.hasPassed = c.hasPassed && was.Type == h.Type && was.Path == h.Path && was.Host == h.Host
 	c.target = t
 	c.status.Type = h.Type
 	return c
@@ -201,9 +200,7 @@ func (c *Check) RecordResult(now int64, r CheckResult) (untilNext time.Duration)
 	}
 	u.mu.Lock()
 	h := c.target.Health
-	// A port forwarder hangs up if its server is dead. So does a healthy server that dislikes the host or path of a check.
-	r.NoResponse = r.NoResponse || r.HungUp && (h.Type == CheckTCP || c.hasPassed)
-	c.hasPassed = c.hasPassed || r.Err == nil
+	c.target.judgeHangUp(&r)
 	c.updateStatusLocked(now, &r)
 	good, bad := c.goodInARow, c.badInARow
 	decides, failure := r.TestedFailingEndpoint && c.failingEndpoint != nil && u.flags.Load()&ejectedFlags == 0, c.failureText

@@ -60,6 +60,8 @@ type ClusterState struct {
 	// members. Router.mu guards both.
 	picker        Picker
 	pickerMembers uint64
+
+	passedCheck atomic.Pointer[checkRequest] // see judgeHangUp
 }
 
 // TakeRetryToken takes one request from the retry budget of its tenant. It returns false if the
@@ -250,7 +252,7 @@ func (c *Cluster) updateChecksLocked(now int64, r *Router) []*Check {
 	list := make([]*Check, 0, len(c.Upstreams))
 	for k, u := range c.Upstreams {
 		at := c.checkAt[k]
-		if check := u.setCheck(c.Config.Key.SubDomain, CheckTarget{Endpoint: at, Separate: c.Config.checkEndpointLocked(at, r), Health: c.Config.Health}, now); check != nil {
+		if check := u.setCheck(c.Config.Key.SubDomain, CheckTarget{Endpoint: at, Separate: c.Config.checkEndpointLocked(at, r), Health: c.Config.Health, cluster: c.State}, now); check != nil {
 			list = append(list, check)
 		}
 	}

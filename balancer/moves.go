@@ -153,7 +153,7 @@ func (r *Router) EachMove(f func(*Move)) {
 func (r *Router) FindRenamedMovers() {
 	t, names, isMissing := r.Table(), map[tenant.ID]string{}, false
 	r.EachMove(func(m *Move) {
-		f := t.peekMover(m.Tenant, m.ID)
+		f := t.PeekMover(m.Tenant, m.ID)
 		if isFound := f.Identity() == m.ID; m.ID > 0 && (!isFound || string(f.Name()) != m.Tenant) {
 			names[m.ID], isMissing = m.Tenant, isMissing || !isFound
 		}
@@ -171,8 +171,8 @@ func (r *Router) FindRenamedMovers() {
 	r.moves.scanFrom.Store(began.Add(100 * time.Since(began)).UnixNano()) // one that no cache has stays missing
 }
 
-// peekMover is Resolver.Peek, but with the name of today if FindRenamedMovers has found one.
-func (t *Table) peekMover(name string, id tenant.ID) tenant.Found {
+// PeekMover is Resolver.Peek, but with the name of today if FindRenamedMovers has found one.
+func (t *Table) PeekMover(name string, id tenant.ID) tenant.Found {
 	f := t.tenants.Peek(name)
 	if renamed := t.moves.renamed.Load(); f.Identity() != id && renamed != nil && (*renamed)[id] != "" {
 		if today := t.tenants.Peek((*renamed)[id]); today.Identity() == id {

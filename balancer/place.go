@@ -220,7 +220,7 @@ func indexPlaces(clusters []ClusterConfig) placeIndex {
 
 // knownTenant returns a tenant as far as it is known without a query. isWhole says that the rest cannot change its place.
 func (t *Table) knownTenant(name string, id tenant.ID) (f tenant.Found, isWhole bool) {
-	if f = t.peekMover(name, id); f.Outcome == tenant.Known && f.ID != id { // it is renamed, and another one has taken the name
+	if f = t.PeekMover(name, id); f.Outcome == tenant.Known && f.ID != id { // it is renamed, and another one has taken the name
 		f.Outcome, f.Facts = tenant.Unknown, tenant.Facts{}
 	}
 	isWhole = f.Outcome == tenant.Known || !t.tenants.DirectoryPlaces() && len(t.places.services) == 0

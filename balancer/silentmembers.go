@@ -2,7 +2,25 @@ package balancer
 
 import "errors"
 
-// This file keeps a hanging member out through an upgrade.
+// This file keeps out a member that takes connections but does not respond, also through an upgrade.
+
+// checkRequest is what a check asks for.
+type checkRequest struct {
+	kind       CheckType
+	host, path string
+}
+
+// judgeHangUp makes NoResponse of HungUp, because a port forwarder hangs up if its server is dead. So does a healthy server that
+// dislikes the host or path, and therefore some member must have passed that check.
+func (t *CheckTarget) judgeHangUp(r *CheckResult) {
+	asked, passed := checkRequest{t.Health.Type, t.Health.Host, t.Health.Path}, t.cluster.passedCheck.Load()
+	switch {
+	case asked.kind == CheckTCP || passed != nil && *passed == asked:
+		r.NoResponse = r.NoResponse || r.HungUp
+	case r.Err == nil:
+		t.cluster.passedCheck.Store(new(asked))
+	}
+}
 
 // SilentMembers returns those that are down because their checks get no response, by Check.keyLocked, with the reason.
 func (r *Router) SilentMembers() map[string]string {
@@ -28,7 +46,6 @@ func (r *Router) InheritSilentMembers(all map[string]string) {
 		isSilent = isSilent && (c.target.Health.Type == CheckTCP || c.status.Checks == 0)
 		h, result := c.target.Health, CheckResult{Err: errors.New(why), NoResponse: true}
 		if isSilent {
-			c.hasPassed = true // so that it stays out if it hangs up
 			c.updateStatusLocked(r.now(), &result)
 		}
 		if u.mu.Unlock(); isSilent {

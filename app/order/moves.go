@@ -127,10 +127,16 @@ func listMoves(c *Call, _ *struct{}) (*MoveList, error) {
 	c.endMoves(ctx) // so that a move is gone directly after the reload that completes it
 	v := &MoveList{Moves: []MoveView{}}
 	for _, m := range c.Router.Moves() {
-		m.Tenant = cmp.Or(c.StoredName(m.ID), m.Tenant)
+		m.Tenant = cmp.Or(c.StoredName(m.ID), c.nameOfMover(&m.Move))
 		v.Moves = append(v.Moves, moveView(m))
 	}
 	return v, nil
+}
+
+// nameOfMover returns the name of today.
+func (e *Env) nameOfMover(m *balancer.Move) string {
+	f := e.Router.Table().PeekMover(m.Tenant, m.ID)
+	return string(f.Name())
 }
 
 func moveTenant(c *Call, in *struct {
@@ -249,19 +255,10 @@ func movesInEffect(e *Env, most int, add func(Item)) (more int) {
 	var list []*balancer.Move
 	e.Router.EachMove(func(m *balancer.Move) { list = append(list, m) })
 	slices.SortFunc(list, func(a, b *balancer.Move) int { return strings.Compare(a.Tenant, b.Tenant) })
-	names := map[tenant.ID]string{} // of today
+	e.Router.FindRenamedMovers()
 	for _, m := range list[:min(len(list), most)] {
-		names[m.ID] = m.Tenant
-	}
-	if len(names) > 0 {
-		e.Router.Table().Tenants().EachID(func(name []byte, id tenant.ID) {
-			if names[id] != "" {
-				names[id] = string(name)
-			}
-		})
-	}
-	for _, m := range list[:min(len(list), most)] {
-		text, end, flag := fmt.Sprintf("from %s to %s", m.From, m.To), "jetway move "+word(names[m.ID]), ""
+		name := e.nameOfMover(m)
+		text, end, flag := fmt.Sprintf("from %s to %s", m.From, m.To), "jetway move "+word(name), ""
 		if m.Service != "" {
 			text, flag = text+" in service "+m.Service, " --service "+word(m.Service)
 		}
@@ -271,11 +268,11 @@ func movesInEffect(e *Env, most int, add func(Item)) (more int) {
 		case !t.HasDomain(m.Service, m.From):
 			text, end = text+", until the tenant is placed there", end+" --to DOMAIN"+flag
 		default:
-			if end = EndOfMove(t, m, names[m.ID], ""); end == "" {
+			if end = EndOfMove(t, m, name, ""); end == "" {
 				text += ", until the tenant is placed there"
 			}
 		}
-		add(itemOf("move", names[m.ID], text, end, e.Table(Moves).Get(m.Key())).of(names[m.ID]))
+		add(itemOf("move", name, text, end, e.Table(Moves).Get(m.Key())).of(name))
 	}
 	return max(len(list)-most, 0)
 }
