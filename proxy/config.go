@@ -26,7 +26,7 @@ type Config struct {
 	// proxies whose forwarding headers (X-Forwarded-*, Forwarded, X-Real-IP, X-Request-Id) and tenant headers Jetway
 	// accepts; it replaces those of all other clients
 	TrustedProxies []netip.Prefix `key:"loadbalancer.trusted_proxies"`
-	// true: add a Via header to requests and responses; nginx members then stop compressing, unless they have
+	// true: add a Via header to requests, and after `response_headers` to responses; nginx members then stop compressing, unless they have
 	// `gzip_proxied any`
 	Via bool `key:"loadbalancer.via"`
 	// how Jetway [uses sockets](performance.md#event-loops); it takes the next one if the system refuses this

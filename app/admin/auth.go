@@ -187,7 +187,9 @@ func ParseTokens(text string) ([]operator, error) {
 // isOfFailedTemplate reports whether a line has a variable in place of its token, or only a name and the blank after it.
 func isOfFailedTemplate(line, secret string, words int) bool {
 	isName := strings.Trim(secret, "abcdefghijklmnopqrstuvwxyz-_.@") == "" || len(secret) < 32 && strings.ContainsAny(secret, "-_.@")
-	return strings.HasPrefix(secret, "${") && strings.HasSuffix(secret, "}") ||
+	variable, hasDollar := strings.CutPrefix(strings.Trim(secret, `"'`), "$")
+	isBare := strings.Contains(variable, "_") && strings.Trim(variable, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_") == ""
+	return hasDollar && (isBare || strings.HasPrefix(variable, "{") && strings.HasSuffix(variable, "}")) ||
 		words == 1 && isName && (strings.Contains(line, secret+" ") || strings.Contains(line, secret+"\t"))
 }
 

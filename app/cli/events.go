@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -112,7 +113,12 @@ func printEvent(w io.Writer, e *events.Event) {
 	}
 	text := fmt.Sprintf("%s  %-5s  %s", at, e.Level, e.Message)
 	for _, name := range slices.Sorted(maps.Keys(e.Fields)) {
-		text += fmt.Sprintf("  %s=%v", name, e.Fields[name])
+		shown := fmt.Sprint(e.Fields[name])
+		if kind := reflect.ValueOf(e.Fields[name]).Kind(); kind == reflect.Map || kind == reflect.Float64 {
+			encoded, _ := json.Marshal(e.Fields[name]) // it was JSON
+			shown = string(encoded)
+		}
+		text += "  " + name + "=" + shown
 	}
 	fmt.Fprintln(w, printable(text))
 }

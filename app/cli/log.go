@@ -52,7 +52,7 @@ func (f *logFlags) levelAndWriter(c *cobra.Command, w io.Writer) (zerolog.Level,
 	}
 	switch {
 	case f.format == "console", f.format == "" && isTerminal(w):
-		w = zerolog.ConsoleWriter{Out: w, TimeFormat: "15:04:05.000", NoColor: !isTerminal(w) || os.Getenv("NO_COLOR") != ""}
+		w = zerolog.ConsoleWriter{Out: w, TimeFormat: "15:04:05.000", NoColor: !isTerminal(w) || os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb"}
 	case f.format != "" && f.format != "json":
 		return 0, nil, &usageError{fmt.Errorf("unknown --log-format %q; expected json or console", f.format), c.CommandPath()}
 	}

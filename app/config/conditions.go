@@ -30,6 +30,9 @@ func (d *decoder) checkConditions(r *filter.Rule, usualPath *pattern.Pattern) {
 			warn("path_regex sees only the path: decoded, from its first /, and without // and ;parameters", "an expression for such a path; for the query, query_params")
 		}
 	}
+	if strings.Contains(m.Regex, "| ") || strings.Contains(m.Regex, " |") {
+		warn("the blank beside | in path_regex counts, and YAML makes one of a line break", `one line without it, or \x20 for a blank`)
+	}
 	for _, method := range m.Methods {
 		if method == "ALL" || method == "ANY" {
 			warn(method+" counts as the name of one method", "no methods, which means any")

@@ -348,7 +348,11 @@ func (d *decoder) text(k *key, n *yaml.Node) (text string, expanded, ok bool) {
 		text = strings.Join(value.List(text), " ")
 	}
 	if _, err := parseText(text); err != nil && !(k.kind.name == "tenant range" && len(text) > textSizeMax) { // tenant ranges have their own limit
-		d.problem(n, fmt.Sprintf("the value of %s is too long or not one line of text", quote(k.name)), problem.Of(err).Want)
+		expected := problem.Of(err).Want
+		if n.Style == yaml.DoubleQuotedStyle && strings.ContainsAny(n.Value, "\a\b\f\v") {
+			expected += ", in single quotes if it has a backslash"
+		}
+		d.problem(n, fmt.Sprintf("the value of %s is too long or not one line of text", quote(k.name)), expected)
 		return "", false, false
 	}
 	return text, expanded, true

@@ -350,9 +350,11 @@ func (c *Call) noteOtherBlock(ended balancer.Block, name string) {
 
 // noteBlocksOfTenants names the blocks of single tenants that an end for all leaves in effect.
 func (c *Call) noteBlocksOfTenants(ended []balancer.Block) {
-	networks := map[netip.Prefix]bool{}
+	networks := map[netip.Prefix]bool{} // and all wider ones
 	for _, b := range ended {
-		networks[b.Network] = true
+		for bits := range b.Network.Bits() + 1 {
+			networks[netip.PrefixFrom(b.Network.Addr(), bits).Masked()] = true
+		}
 	}
 	for _, r := range c.blocksOfTenants() {
 		if key := parseBlockKey(r.Key); networks[key.Network] && len(c.notes) < 10 {

@@ -105,7 +105,7 @@ func printItems(r Response) []string {
 	for _, o := range v.Orders {
 		cells := []string{o.Kind, o.Subject, o.Text, "", o.By, o.End}
 		if !o.Since.IsZero() {
-			cells[3] = o.Since.Local().Format(time.DateTime)
+			cells[3] = o.Since.Local().Format(time.DateTime + " MST") // the text beside it has UTC
 		}
 		for i, cell := range cells {
 			if cells[i] = strings.Join(strings.FieldsFunc(cell, unicode.IsControl), " "); cell == "" {

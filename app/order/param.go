@@ -229,7 +229,7 @@ const lineMax = 1000
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (l *Line) UnmarshalText(b []byte) error {
 	if *l = Line(strings.TrimSpace(string(b))); !utf8.Valid(b) || strings.ContainsFunc(string(*l), unicode.IsControl) || utf8.RuneCountInString(string(*l)) > lineMax {
-		return errors.New("the message is wrong; expected one line of at most " + strconv.Itoa(lineMax) + " characters")
+		return errors.New("the message is wrong; expected one line of at most " + strconv.Itoa(lineMax) + " characters, in UTF-8")
 	}
 	return nil
 }

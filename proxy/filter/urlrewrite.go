@@ -26,7 +26,7 @@ import (
 type NewPath struct {
 	// replaces the `path_prefix` of the rule, or else the path of the host pattern; `/` removes it
 	Prefix string `key:"replace_prefix_match,optional" is:"URL path"`
-	// replaces the whole path; `$1` to `$9` are the groups of the rule's `path_regex`; the query stays
+	// replaces the whole path; `$1` to `$9` are the groups of the rule's `path_regex`, and any other `$` is text; the query stays
 	Full string `key:"replace_full_path,optional" is:"new path"`
 }
 

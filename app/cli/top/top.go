@@ -96,10 +96,14 @@ func (v *topView) watch(ctx context.Context, api API) error {
 	signal.Notify(resized, syscall.SIGWINCH)
 	pressed := make(chan struct{}, 1)
 	go readKeys(os.Stdin, stop, pressed)
+	var next <-chan time.Time // a key does not put it off
 	for {
 		size, err := s.show(v)
 		if err != nil {
 			return fmt.Errorf("cannot write to the terminal: %w", err)
+		}
+		if next == nil {
+			next = time.After(max(topInterval, time.Duration(size)*time.Second/topBytesPerSecond))
 		}
 		select {
 		case <-ctx.Done():
@@ -109,7 +113,8 @@ func (v *topView) watch(ctx context.Context, api API) error {
 		case <-pressed:
 			s.rows = 0 // draw everything
 			continue
-		case <-time.After(max(topInterval, time.Duration(size)*time.Second/topBytesPerSecond)):
+		case <-next:
+			next = nil
 		}
 		v.update(ctx, api) // v keeps the error
 		if ctx.Err() != nil {
