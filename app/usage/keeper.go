@@ -29,7 +29,7 @@ import (
 type Config struct {
 	// time that one record covers, in UTC; whole minutes, and a day must be a multiple of it
 	Period time.Duration `key:"period" default:"1d" min:"1m" max:"1d"`
-	// how long the records are kept; 0s: none are written
+	// how long the records are kept; 0s: none are written, and quotas can miss requests during an upgrade
 	Keep time.Duration `key:"keep" default:"365d"`
 }
 

@@ -443,5 +443,11 @@ func TestOldFolderGrantsNothingTwice(t *testing.T) {
 		if got := p.serve("bolt", 100); got != 30 {
 			t.Errorf("%d requests are admitted, want 30", got)
 		}
+		p.noteAll()
+		p.noteOtherWriter(t.Context(), nil) // as in an upgrade
+		synctest.Wait()
+		if got := p.serve("bolt", 100); got != 0 {
+			t.Errorf("%d more are admitted after the folder was read again", got)
+		}
 	})
 }

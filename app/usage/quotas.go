@@ -221,6 +221,11 @@ func (k *Keeper) correctSpent(ctx context.Context, date int32, known map[string]
 	}
 	shared := k.ledger.ownSums()
 	for account, s := range more {
+		here, least := k.Meter.SpentHere(account).On(date), shared[account].On(date)
+		for i := range s.Day { // what restoreOwn has added stays, or the tenant could use it again until the next call
+			s.Day[i] = max(s.Day[i], min(least.Day[i]-here.Day[i], 0))
+			s.Month[i] = max(s.Month[i], min(least.Month[i]-here.Month[i], 0))
+		}
 		if k.Meter.AddSpent(account, s); s.Month != (meter.Use{}) {
 			k.noteRecent(account, shared[account])
 		}
