@@ -20,7 +20,7 @@ import (
 type tenantFields struct {
 	Plan      *string          `query:"plan" doc:"one of tenants.plans; empty: none"`
 	Domain    *string          `query:"domain" doc:"the domain that serves it, or one for each service; empty: the configuration decides"`
-	State     *tenant.State    `query:"state" doc:"active, read-only, maintenance or suspended, as the route state gives it"`
+	State     *tenant.State    `query:"state" doc:"active, read-only, maintenance or suspended, as the route state gives it; an earlier status and message end"`
 	Active    *bool            `query:"active" doc:"false disables it, whatever its state"`
 	Hosts     *[]Host          `body:"hosts" doc:"all its own hosts"`
 	IssuerIDs *[]string        `body:"issuer_ids" doc:"all IDs that the issuer of tokens has for it"`
@@ -246,7 +246,7 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	case !isServed:
 		return "", targetError{fmt.Errorf("no service takes own hosts at the target %s", own.Target)}
 	case len(named) > 0:
-		return "", targetError{fmt.Errorf("the target %s is of tenant %s", own.Target+own.Path, named[0])}
+		return "", targetError{fmt.Errorf("the target %s is of tenant %s; in a rename, leave it out, and it follows", own.Target+own.Path, named[0])}
 	}
 	// The configuration may no longer tell where the name is. A target without a mark can get one, once it does.
 	target := t.TargetOf(own.Host)
