@@ -51,6 +51,7 @@ type Answer struct {
 	Problem   string `json:",omitempty"` // why it has not answered
 	Unsaved   string `json:",omitempty"` // why a restart would forget some of its records
 	Joined    bool   `json:",omitempty"`
+	IsWaiting bool   `json:",omitempty"` // see Store.Waiting
 	IsEarlier bool   `json:",omitempty"` // it has a release without a store
 	IsWitness bool   `json:",omitempty"` // see Store.isWitness
 
@@ -212,7 +213,7 @@ func (s *Store) sortOut(answers []Answer, q Question) (r Round) {
 
 // answer answers for this load balancer. With all, its other processes get the records first, because they serve clients too.
 func (s *Store) answer(ctx context.Context, q Question, all bool) Answer {
-	a := Answer{Name: s.opts.Self().Name, Node: s.node, Joined: s.Joined(), IsWitness: s.isWitness()}
+	a := Answer{Name: s.opts.Self().Name, Node: s.node, Joined: s.Joined(), IsWaiting: s.Waiting(), IsWitness: s.isWitness()}
 	if err := s.unlessHanging(s.Save); err != nil {
 		a.Unsaved = err.Error()
 	}

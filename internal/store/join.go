@@ -44,6 +44,7 @@ type joining struct {
 	confirmed    atomic.Pointer[term] // of the last whole round; nil: none since it was off the list
 	hasReturned  bool                 // this run has found that its folder was off the list
 	caughtUp     bool                 // in this run, and since the last listing, it has had all records
+	mayBeBehind  bool                 // that was only by those that had just started too, and can lack the same orders
 	reachedAll   bool
 	hasPeers     bool
 	copiesPeer   bool // one that has joined is giving its records
@@ -131,7 +132,7 @@ func (s *Store) noteCopyLocked(c Contact, a Answer) {
 		return
 	}
 	if a.Joined && s.list.Get(s.node).IsOn() && (c.Path == Peer || !s.lacksPeerLocked()) {
-		s.caughtUp = true
+		s.caughtUp, s.mayBeBehind = true, a.IsWaiting && (s.mayBeBehind || !s.caughtUp)
 		s.joined.Store(s.Joined() || a.Unsaved == "")
 	}
 }
@@ -241,6 +242,8 @@ func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting boo
 		s.joined.Store(true)
 	}
 	switch {
+	case s.caughtUp && s.mayBeBehind && s.whyNotJoined != "":
+		return s.Waiting() && (age < startWait || s.copiesPeer)
 	case s.caughtUp || !s.opts.HasOthers && !awaitsDatabase:
 		return false
 	case isCopying && (!s.Joined() || s.Waiting()):

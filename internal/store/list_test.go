@@ -37,6 +37,33 @@ func TestNewOnesDoNotVouchForEachOther(t *testing.T) {
 	})
 }
 
+func TestReturningOnesWaitForTheThird(t *testing.T) {
+	for _, answers := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			w := storetest.New(t, 1, setUp)
+			a, b, c := w.Add("a", "", "a", "b", "c"), w.Add("b", "", "a", "b", "c"), w.Add("c", "", "a", "b", "c")
+			for _, h := range w.Hosts {
+				w.Start(h)
+			}
+			time.Sleep(5 * time.Second)
+			w.Crash(b)
+			w.Crash(c)
+			put(t, a, "revoked")
+			if w.Isolate(a); answers {
+				time.AfterFunc(time.Second, w.Heal)
+			}
+			w.Start(b)
+			p, began := w.Start(c), time.Now()
+			for p.Store.Waiting() && time.Since(began) < time.Minute {
+				time.Sleep(time.Millisecond)
+			}
+			if got := of(p).orders.Get("k").Value; (got == "revoked") != answers || time.Since(began) > 3*time.Second {
+				t.Errorf("it serves after %v, with the order %q", time.Since(began), got)
+			}
+		})
+	}
+}
+
 func TestOnlyThoseLeaveThatNobodyHasConfigured(t *testing.T) {
 	for _, configured := range []bool{true, false} {
 		scene(t, configured, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
