@@ -30,7 +30,7 @@ func (d *decoder) checkConditions(r *filter.Rule, usualPath *pattern.Pattern) {
 			warn("path_regex sees only the path: decoded, from its first /, and without // and ;parameters", "an expression for such a path; for the query, query_params")
 		}
 	}
-	if strings.Contains(m.Regex, "| ") || strings.Contains(m.Regex, " |") {
+	if hasBlankAtBar(m.Regex) {
 		warn("the blank beside | in path_regex counts, and YAML makes one of a line break", `one line without it, or \x20 for a blank`)
 	}
 	for _, method := range m.Methods {
@@ -68,6 +68,21 @@ func (d *decoder) checkConditions(r *filter.Rule, usualPath *pattern.Pattern) {
 			warn("the value of "+quote(name)+" counts as plain text", "query_params_regex, unless this very value is meant")
 		}
 	}
+}
+
+// hasBlankAtBar reports whether an alternative of a regular expression begins or ends with a blank.
+func hasBlankAtBar(expr string) bool {
+	for i, inClass := 0, false; i < len(expr)-1; i++ {
+		switch pair := expr[i : i+2]; {
+		case pair[0] == '\\':
+			i++
+		case pair[0] == '[', pair[0] == ']':
+			inClass = pair[0] == '['
+		case !inClass && (pair == "| " || pair == " |"):
+			return true
+		}
+	}
+	return false
 }
 
 func (d *decoder) checkPathsOfHosts(cl *clusterAt) {

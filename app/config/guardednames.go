@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"jetway/proxy/filter"
 	"jetway/tenant"
 )
 
@@ -20,10 +21,8 @@ type nameGuard struct {
 func (c *Config) GuardedNames() GuardedNames {
 	all := GuardedNames{}
 	for i := range c.Clusters {
-		service, identify := c.Clusters[i].Service, c.Tenants.Identify
-		if own := c.Tenants.Services[service]; own != nil {
-			identify = own
-		}
+		service := c.Clusters[i].Service
+		identify := c.identifyIn(service)
 		rules := c.filters[c.Clusters[i].Key].Rules
 		for k := range rules {
 			for j := 0; j < len(identify) && rules[k].IgnoresCase(); j++ {
@@ -37,6 +36,28 @@ func (c *Config) GuardedNames() GuardedNames {
 		}
 	}
 	return all
+}
+
+func (c *Config) identifyIn(service string) []tenant.Rule {
+	if own := c.Tenants.Services[service]; own != nil {
+		return own
+	}
+	return c.Tenants.Identify
+}
+
+// checkLoginByHost warns of a login for the Host of one tenant. It cannot simply count for own hosts, because these can be
+// meant to be public.
+func (d *decoder) checkLoginByHost(c *Config, r *filter.Rule, service string) {
+	if r.Filters.Logins() == nil && !r.Restricted || c.Tenants.Directory.Kind() == "none" {
+		return
+	}
+	for _, identify := range c.identifyIn(service) {
+		g := nameGuard{host: strings.ToLower(r.Match.Headers["host"])}
+		if name := g.cutName(&identify); tenant.ValidName(name) {
+			d.warn(d.at(r), "the rule guards only this Host, so tenant "+name+" is open at any own host that it gets", "a rule for a plan that lists the tenant, or a service for this host")
+			return
+		}
+	}
 }
 
 // cutName takes out what stands for {tenant}; empty: nothing does.

@@ -138,6 +138,7 @@ func (d *decoder) checkHostRules(c *Config, clusters []clusterAt) {
 			d.checkConditions(&rules[i], usualPath)
 			d.checkInheritedRewrite(&rules[i], list)
 			d.checkRuleOfTenants(c, &rules[i], list)
+			d.checkLoginByHost(c, &rules[i], list[0].Service)
 			patternSize = d.addPatterns(patternSize, &rules[i])
 		}
 		order := inOrder(rules)

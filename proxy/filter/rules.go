@@ -46,7 +46,7 @@ type Match struct {
 	Plans []string `key:"plans,optional" is:"name"`
 	// the method is one of these; empty: any
 	Methods []string `key:"methods,optional" is:"method"`
-	// `NAME: value`; the request has all these headers, with exactly these values; `Host`, `Upgrade` and others that Jetway follows count in each spelling
+	// `NAME: value`; the request has all these headers, with exactly these values; `Host`, `Upgrade` and others that Jetway follows count in each spelling. An own host does not meet the `Host` of its target, so guard a tenant by `plans`
 	Headers map[string]string `key:"headers,optional" is:"header conditions"`
 	// `NAME: value`; the query has all these parameters, with exactly these values
 	Query map[string]string `key:"query_params,optional" is:"query conditions"`
