@@ -179,6 +179,12 @@ func (r *Resolver) Peek(name string) (f Found) {
 	return f
 }
 
+// WithPlace returns a tenant as it would be with another plan and other domains in the directory.
+func (r *Resolver) WithPlace(f Found, plan, domains string) Found {
+	f.Plan, f.Domain = r.plans.numbers.FindOrAdd(plan), r.plans.numbers.domainNumber(domains, directoryDomainsMax)
+	return f
+}
+
 // Residency binds tenants to sites.
 type Residency struct {
 	// only members at these sites get their requests

@@ -164,7 +164,7 @@ func ParseTokens(text string) ([]operator, error) {
 		case len(t.name) >= 7 && strings.Trim(t.name, "<|>") == "":
 			return nil, problem.New(fmt.Sprintf("line %d is the mark of a merge conflict", n), "only tokens")
 		case isOfFailedTemplate(line, secret, len(words)):
-			return nil, problem.New(fmt.Sprintf("line %d seems to have a name without its token", n), "the token after the blank, or no blank")
+			return nil, problem.New(fmt.Sprintf("line %d seems to have a name without its token, or a variable", n), "the token itself after the blank, or no blank")
 		case len(secret) < tokenSizeMin:
 			return nil, problem.New(fmt.Sprintf("line %d has a token of %d bytes", n, len(secret)), fmt.Sprintf("at least %d, such as those of jetway keygen admin", tokenSizeMin))
 		case strings.ContainsFunc(secret, func(r rune) bool { return r < ' ' || r == 0x7f }):
@@ -188,7 +188,8 @@ func ParseTokens(text string) ([]operator, error) {
 func isOfFailedTemplate(line, secret string, words int) bool {
 	isName := strings.Trim(secret, "abcdefghijklmnopqrstuvwxyz-_.@") == "" || len(secret) < 32 && strings.ContainsAny(secret, "-_.@")
 	variable, hasDollar := strings.CutPrefix(strings.Trim(secret, `"'`), "$")
-	isBare := strings.Contains(variable, "_") && strings.Trim(variable, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_") == ""
+	hasOneCase := variable == strings.ToUpper(variable) || variable == strings.ToLower(variable)
+	isBare := hasOneCase && strings.Contains(variable, "_") && strings.Trim(strings.ToLower(variable), "(abcdefghijklmnopqrstuvwxyz0123456789_)") == ""
 	return hasDollar && (isBare || strings.HasPrefix(variable, "{") && strings.HasSuffix(variable, "}")) ||
 		words == 1 && isName && (strings.Contains(line, secret+" ") || strings.Contains(line, secret+"\t"))
 }
@@ -297,5 +298,9 @@ func (a *auth) hasAuthorityOf(chain []*x509.Certificate) bool {
 
 // bearerToken returns the secret in the Authorization header.
 func bearerToken(r *http.Request) (string, bool) {
-	return strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	header := r.Header.Get("Authorization")
+	if scheme, secret, hasBoth := strings.Cut(header, " "); hasBoth && strings.EqualFold(scheme, "Bearer") {
+		return secret, true
+	}
+	return header, false
 }

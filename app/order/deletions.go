@@ -161,7 +161,7 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 		ids, keys = append(ids, theirs.IDs...), append(keys, theirs.Keys...)
 	}
 	if i := slices.IndexFunc(ids, func(known tenant.ID) bool { return float64(known) == float64(id) }); i >= 0 && !slices.Contains(ids, id) {
-		return nil, conflict(fmt.Errorf("id is %d, which looks like %d after JavaScript has rounded it; nothing is deleted", id, ids[i]))
+		return nil, roundedIDRefusal(id, ids[i])
 	}
 	if id != 0 {
 		ids = []tenant.ID{id}
@@ -343,3 +343,7 @@ func (e *Env) EndDeleted() {
 
 // ErrNoDirectory is the refusal of a deletion if there are no tenants.
 var ErrNoDirectory = errors.New("there are no tenants; expected tenants.directory in the configuration")
+
+func roundedIDRefusal(given, known tenant.ID) error {
+	return conflict(fmt.Errorf("id is %d, which looks like %d after JavaScript has rounded it; nothing is deleted", given, known))
+}

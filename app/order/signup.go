@@ -282,7 +282,7 @@ func createTenant(c *Call, in *struct {
 		}
 		c.Audit().Str("tenant", name).Int64("tenant_id", int64(t.ID)).Msg("operator created a tenant")
 		if c.noteNoRange(name); in.Domain != nil && !c.dryRun {
-			c.noteOrderedPlaces(name)
+			c.noteOrderedPlaces(new(c.Router.Table().Tenants().Peek(name)))
 		}
 	}
 	return in.result(c, t), nil
@@ -299,14 +299,13 @@ func (c *Call) noteNoRange(name string) {
 }
 
 // noteOrderedPlaces warns if a move, a cutover or a finished release keeps a tenant from its new place. With a peer away, these last longer.
-func (c *Call) noteOrderedPlaces(name string) {
-	table := c.Router.Table()
-	f := table.Tenants().Peek(name)
-	replaced := table.ReplacedPlaces(&f)
+func (c *Call) noteOrderedPlaces(f *tenant.Found) {
+	table, name := c.Router.Table(), string(f.Name())
+	replaced := table.ReplacedPlaces(f)
 	for _, domain := range slices.Sorted(maps.Keys(replaced)) {
 		c.Note(fmt.Sprintf(`%s serves in place of %s, because a finished release counts first; see "jetway orders"`, replaced[domain], domain))
 	}
-	for _, domain := range table.DomainsOnlyByOrder(&f) {
+	for _, domain := range table.DomainsOnlyByOrder(f) {
 		c.Note(fmt.Sprintf(`the tenant stays in %s, because a move or a cutover counts first; see "jetway orders --tenant %s"`, domain, word(name)))
 	}
 }
@@ -377,11 +376,14 @@ func changeTenant(c *Call, in *struct {
 	if in.Active != nil && *in.Active && in.State == nil || in.State != nil && *in.State == tenant.Active {
 		c.Note(v.Obstacles(v.Name)...)
 	}
-	if in.Domain != nil && !c.dryRun {
-		c.noteOrderedPlaces(v.Name)
+	is := table.Tenants().Peek(v.Name)
+	if c.dryRun {
+		is = table.Tenants().WithPlace(was, v.Plan, v.Domain)
 	}
-	if (in.Domain != nil || in.Plan != nil) && !c.dryRun {
-		is := table.Tenants().Peek(v.Name)
+	if in.Domain != nil {
+		c.noteOrderedPlaces(&is)
+	}
+	if in.Domain != nil || in.Plan != nil {
 		c.Note(table.ProtectionLostByEntry(&was, &is)...)
 	}
 	event := c.Audit()
@@ -441,6 +443,9 @@ func (c *Call) deleteStored(in *aTenant, id tenant.ID) (*DeletedTenant, error) {
 	name, _ := tenant.CleanName(in.Tenant)
 	var t *stored.Tenant
 	err := c.changeStored(func(w *stored.Draft) (err error) {
+		if named := w.Named(name); named.Exists() && named.ID != id && float64(named.ID) == float64(id) {
+			return roundedIDRefusal(id, named.ID)
+		}
 		if t = nil; c.Stored.WasDeleted(id) || !w.Named(name).Exists() && w.Dismiss(name) {
 			return nil
 		}

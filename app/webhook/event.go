@@ -76,11 +76,15 @@ func (e *Event) id(installation string) string {
 
 // body returns one line of JSON, which begins with the ID. Usage is a CloudEvent.
 func (e *Event) body(installation string) string {
+	textID := e.TextID
+	if id := e.TenantID.Public(); textID == "" && id >= 1<<53 && !e.TenantID.IsOfText() { // JavaScript would round it to that of another tenant
+		textID = strconv.FormatInt(id, 10)
+	}
 	data := encode(struct {
 		Tenant   string `json:"tenant,omitempty"`
 		TenantID int64  `json:"tenant_id,omitempty"`
 		TextID   string `json:"tenant_text_id,omitempty"`
-	}{e.Tenant, e.TenantID.Public(), e.TextID})
+	}{e.Tenant, e.TenantID.Public(), textID})
 	if e.Tenant == "" && e.TenantID.Public() == 0 && len(e.Data) > 0 {
 		data = e.Data
 	} else if len(e.Data) > len("{}") {

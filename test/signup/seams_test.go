@@ -359,6 +359,9 @@ func TestNewPlaceNamesLostGuards(t *testing.T) {
 	b.mustRun(t, "reload")
 	b.mustRun(t, "tenants", "add", "acme")
 	for i, change := range []string{"--domain=private", "--domain=", "--plan=gold", "--plan=small"} {
+		if dry := b.call("PATCH", "/tenants/acme?dry_run=1&"+change[2:], "").text; strings.Contains(dry, "lets more clients in") != (i%2 == 0) {
+			t.Errorf("dry run of %s: %s", change, dry)
+		}
 		if out := b.mustRun(t, "tenants", "set", "acme", change); strings.Contains(out, "lets more clients in: shared/worker has credential") != (i%2 == 0) {
 			t.Errorf("%s: %s", change, out)
 		}
@@ -396,4 +399,16 @@ func TestNullIDDeletesNobody(t *testing.T) {
 	b := start(t, 1, options{})[0]
 	b.mustRun(t, "tenants", "add", "acme")
 	contains(t, b.call("DELETE", "/tenants/acme", `{"id":null}`).text, "leave it out")
+}
+
+// TestHabitsOfJavaScript: it rounds large numbers, and axios marks lists with brackets.
+func TestHabitsOfJavaScript(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.mustRun(t, "tenants", "add", "acme", "--id", "1800000000000000000")
+	b.mustRun(t, "tenants", "add", "bolt", "--id", "1800000000000000001")
+	b.mustRun(t, "tenants", "remove", "acme")
+	contains(t, b.call("DELETE", "/tenants/bolt?id=1800000000000000000", "").text, "nothing is deleted")
+	contains(t, b.call("GET", "/usage?tenant%5B%5D=bolt", "").text, "expected tenant=VALUE")
 }
