@@ -43,9 +43,10 @@ func (r *Router) InheritSilentMembers(all map[string]string) {
 		u := c.upstream
 		u.mu.Lock()
 		why, isSilent := all[c.keyLocked()]
-		isSilent = isSilent && (c.target.Health.Type == CheckTCP || c.status.Checks == 0)
+		isSilent = isSilent && (c.target.Health.Type == CheckTCP || !c.status.OK)
 		h, result := c.target.Health, CheckResult{Err: errors.New(why), NoResponse: true}
 		if isSilent {
+			c.target.judgeHangUp(&CheckResult{}) // as if a member had passed, so that its next hang-up counts too
 			c.updateStatusLocked(r.now(), &result)
 		}
 		if u.mu.Unlock(); isSilent {
