@@ -322,7 +322,7 @@ needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
 		}
 		fmt.Fprintf(c.OutOrStdout(), "key %.*s is removed from %s\n", keyIDLength, hash, path)
 		if cfg, _ := config.Outline(cl.file); err != nil && cfg != nil && hasOthers(cfg) {
-			return fmt.Errorf("the other load balancers still accept the key; run \"jetway tenants key revoke %s\" on one of them: %w", hash, err)
+			return fmt.Errorf("the other load balancers still accept the key; run \"jetway tenants key revoke %s\" on one of them, with all these digits, because the file no longer has the key: %w", hash, err)
 		} else if err == nil {
 			return nil // the order has ended the key, whatever becomes of the file
 		}

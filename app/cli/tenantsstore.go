@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -40,11 +41,12 @@ func orInStore(c *cobra.Command, viaAPI func(a *apiCall, args []string) error) *
 	c.RunE = func(c *cobra.Command, args []string) error {
 		a.file, _ = c.Flags().GetString("config")
 		a.output, a.fileGiven = outputFormat(c.Flags().Lookup("output").Value.String()), c.Flags().Changed("config")
-		if toStore, _ := c.Flags().GetBool("store"); a.address == "" && !toStore {
-			if !usesStore(c.Context(), a.file) {
+		if toStore, _ := c.Flags().GetBool("store"); a.address == "" {
+			if !toStore && !usesStore(c.Context(), a.file) {
 				return onFile(c, args)
 			}
-			a.fileGiven = true // these are the tenants of this file, and another Jetway can have its admin address
+			_, err := os.Stat(a.file)
+			a.fileGiven = a.fileGiven || err == nil // these are the tenants of this file, and another Jetway can have its admin address
 		}
 		if err := a.setUp(c.ErrOrStderr()); err != nil {
 			return &usageError{err, c.CommandPath()}

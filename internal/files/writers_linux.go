@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -26,12 +27,18 @@ func isOpenForWriting(path string) bool {
 	return err == unix.EAGAIN && (unix.Flock(fd, unix.LOCK_SH|unix.LOCK_NB) == nil || !callerHasOpen(path, fd)) // it can do so only to lock it
 }
 
-// callerHasOpen reports whether this process or its parent has a descriptor of the file, beside own.
+// callerHasOpen reports whether this process or one above it has a descriptor of the file, beside own.
 func callerHasOpen(path string, own int) bool {
 	file, _ := os.Stat(path) // nil is not the same as any
-	inherited, _ := filepath.Glob("/proc/self/fd/*")
-	ofParent, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", os.Getppid()))
-	return slices.ContainsFunc(append(inherited, ofParent...), func(link string) bool {
+	var links []string
+	for pid := "self"; pid != ""; {
+		more, _ := filepath.Glob("/proc/" + pid + "/fd/*")
+		links = append(links, more...)
+		status, _ := ReadMax("/proc/"+pid+"/status", 1<<20) // process 0 has none
+		_, rest, _ := strings.Cut(string(status), "\nPPid:\t")
+		pid, _, _ = strings.Cut(rest, "\n")
+	}
+	return slices.ContainsFunc(links, func(link string) bool {
 		other, _ := os.Stat(link)
 		return os.SameFile(file, other) && link != fmt.Sprint("/proc/self/fd/", own)
 	})
