@@ -203,7 +203,7 @@ func (s *Store) listSelf() (returns bool) {
 // decideLocked begins a new installation if that is right, and returns whether requests must wait.
 func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting bool) {
 	var lacking []string
-	listsSelf, isCopying, allDown := false, false, true
+	listsSelf, isCopying, copyGoesOn, allDown := false, false, false, true
 	self, othersLack := s.opts.Self(), false
 	reached := map[[2]string]bool{{self.Name, self.Site}: true} // by name, because each can have lost earlier folders
 	s.hasPeers, s.copiesPeer = false, false
@@ -212,6 +212,7 @@ func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting boo
 		listsSelf, isCopying = listsSelf || c.IsSelf, isCopying || l.isJoined && c.Path != Process
 		s.hasPeers = s.hasPeers || c.Path == Peer && !c.IsSelf
 		s.copiesPeer = s.copiesPeer || c.Path == Peer && l.isJoined && !l.inStep
+		copyGoesOn = copyGoesOn || c.Path != Process && l.isJoined && !l.inStep
 		switch b, _ := s.Balancer(c.Node); {
 		case c.IsSelf || c.Path == Process:
 		case l.inStep:
@@ -243,7 +244,7 @@ func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting boo
 	}
 	switch {
 	case s.caughtUp && s.mayBeBehind && s.whyNotJoined != "":
-		return s.Waiting() && (age < startWait || s.copiesPeer)
+		return s.Waiting() && (age < startWait || copyGoesOn || awaitsDatabase && s.remote.isCopyingLocked())
 	case s.caughtUp || !s.opts.HasOthers && !awaitsDatabase:
 		return false
 	case isCopying && (!s.Joined() || s.Waiting()):
