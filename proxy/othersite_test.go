@@ -134,14 +134,15 @@ func TestWriteThroughOtherSite(t *testing.T) {
 	eu, _ := startTwoSites(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}, cache: true}`,
 		app: func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
-			w.Header().Set("Content-Location", "/site/site/b")
+			w.Header().Set("Content-Location", "/site/site/b") // a request for /site/b would get another page
+			w.Header().Set("Location", "/site/c")
 			fmt.Fprintln(w, r.Method, r.RequestURI)
 		}})
 	eu.want("GET acme.app.test/site/a", "stored")
 	eu.awaitIdle()
 	eu.drain()
 	eu.want("GET acme.app.test/site/a", "Jetway; hit")
-	eu.want("POST www.acme.test/a", "POST /site/a\n", "Content-Location: /site/b\n")
+	eu.want("POST www.acme.test/a", "POST /site/a\n", "Content-Location: /site/site/b\n", "Location: /c\n")
 	eu.want("GET acme.app.test/site/a", "Jetway; fwd=miss")
 }
 
