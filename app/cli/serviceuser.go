@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
 
@@ -25,8 +26,14 @@ func loadAndValidate(file string) (*config.Config, error) {
 	if err != nil || name == "" {
 		return cfg, err
 	}
-	if _, err = config.Load(file); err != nil { // not the saved state: systemd creates its folder later
+	ofUser, err := config.Load(file) // not the saved state: systemd creates its folder later
+	if err != nil {
 		return nil, fmt.Errorf("%w\nThe service runs as user %[2]s, who needs these files. Give them to this user: chown %[2]s FILE", err, name)
+	}
+	for _, w := range ofUser.Warnings {
+		if !slices.Contains(cfg.Warnings, w) {
+			cfg.Warnings = append(cfg.Warnings, w)
+		}
 	}
 	return cfg, nil
 }

@@ -7,8 +7,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"jetway/app/webhook"
 	"jetway/balancer/session"
@@ -179,13 +182,22 @@ func checkLogPath(path string) error {
 	case err == nil && info.IsDir():
 		return problem.New("is a directory", "a file or named pipe, or - for standard output")
 	case err == nil:
-		return nil // do not open it: this could change it, or wake the reader of a pipe
+		return noteUnwritable(path, path) // do not open it: this could change it, or wake the reader of a pipe
 	}
 	dir := filepath.Dir(path)
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return problem.New(fmt.Sprintf("cannot be created: directory %q does not exist", dir), "an existing directory")
 	}
-	return nil
+	return noteUnwritable(path, dir)
+}
+
+// noteUnwritable is only a note, because Jetway can run as another user. Standard output works without access to its path.
+func noteUnwritable(log, place string) error {
+	target, err := filepath.EvalSymlinks(place)
+	if err != nil || strings.HasPrefix(place, "/dev/") || strings.HasPrefix(target, "/dev/") || unix.Faccessat(unix.AT_FDCWD, place, unix.W_OK, unix.AT_EACCESS) != unix.EACCES {
+		return nil
+	}
+	return fileNotes{{Path: log, Err: problem.New(fmt.Sprintf("cannot be written by user %d, so Jetway would not start as this user", os.Geteuid()), "write access to "+quote(place))}}
 }
 
 // CheckRegular refuses directories, named pipes and devices. Jetway reads its files
