@@ -178,7 +178,8 @@ func (t *Table) CheckProtection(service, from, to string, force bool) (notes []s
 }
 
 // ProtectionLostByEntry returns a note if the new entry of a tenant gives it a place that lets more clients in.
-func (t *Table) ProtectionLostByEntry(was, is *tenant.Found) []string {
+// With hasHosts, it adds those of OwnHostsLost.
+func (t *Table) ProtectionLostByEntry(was, is *tenant.Found, hasHosts bool) (notes []string) {
 	var lost []string
 	compared := map[[3]string]bool{}
 	for _, old := range t.RoutesOf(was) {
@@ -188,12 +189,15 @@ func (t *Table) ProtectionLostByEntry(was, is *tenant.Found) []string {
 		}
 		if step := [3]string{old.Host.Service, old.Cluster.Config.Key.Domain, next.Config.Key.Domain}; !compared[step] {
 			compared[step], lost = true, append(lost, t.ProtectionLost(step[0], step[1], step[2])...)
+			if hasHosts {
+				notes = append(notes, t.OwnHostsLost(step[0], step[1], step[2])...)
+			}
 		}
 	}
 	if len(lost) == 0 {
-		return nil
+		return notes
 	}
-	return []string{lostText(lost)}
+	return append(notes, lostText(lost))
 }
 
 func lostText(lost []string) string { return "this lets more clients in: " + strings.Join(lost, "; ") }

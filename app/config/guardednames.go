@@ -4,38 +4,63 @@ import (
 	"slices"
 	"strings"
 
+	"jetway/balancer"
 	"jetway/proxy/filter"
 	"jetway/tenant"
 )
 
-// GuardedNames has the rules that keep clients out and have a tenant in their path or Host, by its name. They do not follow a rename.
+// GuardedNames has the rules and host patterns that keep clients out and have a tenant in their path or host, by its name. They do not follow a rename.
 type GuardedNames map[string][]nameGuard
 
 type nameGuard struct {
 	service    string
 	host, path string // with {tenant} in place of the name
 	isFolder   bool
+	isPattern  bool // of a cluster, and no rule
 }
 
 // GuardedNames returns those of all services.
 func (c *Config) GuardedNames() GuardedNames {
 	all := GuardedNames{}
 	for i := range c.Clusters {
-		service := c.Clusters[i].Service
-		identify := c.identifyIn(service)
-		rules := c.filters[c.Clusters[i].Key].Rules
-		for k := range rules {
-			for j := 0; j < len(identify) && rules[k].IgnoresCase(); j++ {
-				m := &rules[k].Match
-				host, _, _ := strings.Cut(strings.ToLower(m.Headers["host"]), ":")
-				g := nameGuard{service, host, strings.ToLower(m.Path+m.Folder()) + m.Regex, m.Path+m.Regex == ""}
-				if name := g.cutName(&identify[j]); tenant.ValidName(name) && !slices.Contains(all[name], g) {
+		identify := c.identifyIn(c.Clusters[i].Service)
+		for _, whole := range c.guardsOf(&c.Clusters[i]) {
+			for k := range identify {
+				g := whole
+				if name := g.cutName(&identify[k]); tenant.ValidName(name) && !slices.Contains(all[name], g) {
 					all[name] = append(all[name], g)
 				}
 			}
 		}
 	}
 	return all
+}
+
+// guardsOf returns all hosts and paths at which a cluster keeps clients out, with or without a name in them.
+func (c *Config) guardsOf(cl *balancer.ClusterConfig) (list []nameGuard) {
+	filters := c.filters[cl.Key]
+	for i := range filters.Rules {
+		if r := &filters.Rules[i]; r.IgnoresCase() {
+			m := &r.Match
+			list = append(list, nameGuard{service: cl.Service, host: hostOfRule(r), path: strings.ToLower(m.Path+m.Folder()) + m.Regex, isFolder: m.Path+m.Regex == ""})
+		}
+	}
+	if len(list)+len(GuardKeys(&filters))+len(cl.AllowFrom)+len(cl.Listeners) == 0 {
+		return nil
+	}
+	for _, pattern := range cl.Hosts {
+		host, _, _ := strings.Cut(pattern, "/")
+		path := pattern[len(host):]
+		if _, parent, _ := strings.Cut(host, "."); !slices.Contains(cl.Hosts, "*."+parent+path) || host[0] == '*' { // else any name comes here
+			list = append(list, nameGuard{service: cl.Service, host: host, path: strings.ToLower(path), isFolder: true, isPattern: true})
+		}
+	}
+	return list
+}
+
+func hostOfRule(r *filter.Rule) string {
+	host, _, _ := strings.Cut(strings.ToLower(r.Match.Headers["host"]), ":")
+	return strings.TrimSuffix(host, ".")
 }
 
 func (c *Config) identifyIn(service string) []tenant.Rule {
@@ -45,14 +70,14 @@ func (c *Config) identifyIn(service string) []tenant.Rule {
 	return c.Tenants.Identify
 }
 
-// checkLoginByHost warns of a login for the Host of one tenant. It cannot simply count for own hosts, because these can be
+// checkLoginByHost warns of a guard for the Host of one tenant. It cannot simply count for own hosts, because these can be
 // meant to be public.
 func (d *decoder) checkLoginByHost(c *Config, r *filter.Rule, service string) {
-	if r.Filters.Logins() == nil && !r.Restricted || c.Tenants.Directory.Kind() == "none" {
+	if !r.IgnoresCase() || c.Tenants.Directory.Kind() == "none" {
 		return
 	}
 	for _, identify := range c.identifyIn(service) {
-		g := nameGuard{host: strings.ToLower(r.Match.Headers["host"])}
+		g := nameGuard{host: hostOfRule(r)}
 		if name := g.cutName(&identify); tenant.ValidName(name) {
 			d.warn(d.at(r), "the rule guards only this Host, so tenant "+name+" is open at any own host that it gets", "a rule for a plan that lists the tenant, or a service for this host")
 			return
@@ -88,6 +113,6 @@ func (all GuardedNames) LostBy(old, next string) (service string) {
 }
 
 func (g nameGuard) isCoveredBy(other nameGuard) bool {
-	return g.service == other.service && (other.host == "" || other.host == g.host) &&
+	return g.isPattern == other.isPattern && (g.isPattern || g.service == other.service) && (other.host == "" || other.host == g.host) &&
 		(!g.isFolder && other.path == g.path || other.isFolder && (other.path == "" || strings.HasPrefix(g.path+"/", other.path+"/")))
 }

@@ -18,3 +18,24 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"], rules: [
 		}
 	}
 }
+
+func TestRenameLosesGuardedHost(t *testing.T) {
+	f := func(own, want string) {
+		t.Helper()
+		c, err := loadWith(t, `tenants: {identify: [{host: "{tenant}.a.test"}, {path: "/t/{tenant}/"}], directory: {file: tenants.csv}}
+services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, own: {members: ["10.0.0.2:80"], `+own+"}}\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.GuardedNames().LostBy("acme", "apex"); got != want {
+			t.Errorf("%s: it loses the guard of %q", own, got)
+		}
+	}
+	f("hosts: [acme.a.test]", "")
+	f("hosts: [acme.a.test], basic_auth: users.htpasswd", "own")
+	f("hosts: [acme.a.test/admin], allow_from: [10.0.0.0/8]", "own")
+	f("hosts: [a.test/t/acme], basic_auth: users.htpasswd", "own")
+	f("hosts: [acme.a.test], rules: [{path_prefix: /admin, respond: 403}]", "own")
+	f("hosts: [acme.a.test, apex.a.test], basic_auth: users.htpasswd", "")
+	f("hosts: [acme.a.test, apex.a.test], rules: [{headers: {Host: acme.a.test.}, respond: 403}]", "own")
+}

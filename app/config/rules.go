@@ -138,12 +138,14 @@ func (d *decoder) checkHostRules(c *Config, clusters []clusterAt) {
 			d.checkConditions(&rules[i], usualPath)
 			d.checkInheritedRewrite(&rules[i], list)
 			d.checkRuleOfTenants(c, &rules[i], list)
-			d.checkLoginByHost(c, &rules[i], list[0].Service)
 			patternSize = d.addPatterns(patternSize, &rules[i])
 		}
 		order := inOrder(rules)
 		d.checkHiddenRules(order)
 		access := d.checkAccess(order, list, ways.check(rules, list))
+		for i := range rules { // only now they have Restricted
+			d.checkLoginByHost(c, &rules[i], list[0].Service)
+		}
 		for _, cl := range list {
 			c.ruleAccess[cl.Key] = access
 		}

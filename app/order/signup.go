@@ -384,7 +384,7 @@ func changeTenant(c *Call, in *struct {
 		c.noteOrderedPlaces(&is)
 	}
 	if in.Domain != nil || in.Plan != nil {
-		c.Note(table.ProtectionLostByEntry(&was, &is)...)
+		c.Note(table.ProtectionLostByEntry(&was, &is, len(v.Hosts) > 0)...)
 	}
 	event := c.Audit()
 	if in.State != nil && !v.IsUnchanged { // the dashboard shows these

@@ -319,10 +319,12 @@ func (e *Env) usePresentNames(list []Token) {
 func revokeToken(c *Call, in *struct {
 	Name string `path:"name"`
 }) (*TokenList, error) {
-	v := &TokenList{Tokens: []Token{}}
+	v, isApart := &TokenList{Tokens: []Token{}}, c.isAnybodyCutOff()
 	err := c.Order(Tokens, func() ([]store.Record, error) {
 		all, valid := c.tokensNamed(in.Name)
-		if len(all) == 0 {
+		if len(all) == 0 && isApart {
+			return nil, &Refusal{http.StatusNotFound, fmt.Errorf("there is no token %s here, but a load balancer that is away can have it; try again when that is back", text.Quote(in.Name))}
+		} else if len(all) == 0 {
 			return nil, &Refusal{http.StatusNotFound, fmt.Errorf("there is no token %s; \"jetway tokens list\" shows all but those of admin.token_file", text.Quote(in.Name))}
 		}
 		v.Tokens = v.Tokens[:0]
