@@ -142,7 +142,7 @@ type Timeouts struct {
 	Total time.Duration `key:"total"`
 	// upgraded connection (WebSocket) or gRPC call without data
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
-	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response
+	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade
 	Drain time.Duration `key:"drain" default:"30s"`
 }
 

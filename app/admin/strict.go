@@ -152,12 +152,10 @@ func readForm(text string) url.Values {
 // checkFilters refuses a known parameter that is malformed. Without it, the response could have the bills of all tenants.
 func (r *route) checkFilters(raw string) error {
 	for pair := range strings.SplitSeq(raw, "&") {
-		parsed, err := url.ParseQuery(pair)
-		for given := range parsed {
-			if name, _, isList := strings.Cut(given, "["); isList && indexOf(r.query, name) >= 0 {
-				return &order.FieldError{Field: name, Err: fmt.Errorf("parameter %s is a list; expected %s=VALUE", quote(given), name)}
-			}
+		if name, _, isList := strings.Cut(strings.Replace(strings.ToLower(pair), "%5b", "[", 1), "["); isList && indexOf(r.query, name) >= 0 {
+			return &order.FieldError{Field: name, Err: fmt.Errorf("parameter %s is a list; expected %s=VALUE", quote(name), name)}
 		}
+		_, err := url.ParseQuery(pair)
 		for part := range strings.SplitSeq(pair, ";") {
 			if name, _, _ := strings.Cut(part, "="); err != nil && indexOf(r.query, name) >= 0 {
 				return &order.FieldError{Field: name, Err: fmt.Errorf("parameter %s is malformed; expected %%25 for a percent sign, and %%3B for a semicolon", quote(name))}

@@ -52,6 +52,8 @@ func (d *decoder) checkConditions(r *filter.Rule, usualPath *pattern.Pattern) {
 			warn("the value of "+quote(name)+" counts as plain text", "headers_regex")
 		case name == "cookie":
 			warn("the header has all cookies of the client", "headers_regex, such as {Cookie: '(^|; )beta=1(;|$)'}")
+		case name == "host" && strings.HasSuffix(value, ".") && r.IgnoresCase():
+			warn("clients can leave out the last dot of Host", "the name without it")
 		case name == "host" && strings.LastIndexByte(value, ':') > strings.LastIndexByte(value, ']'):
 			warn("clients choose the port in Host", "the name without a port")
 		}
@@ -74,7 +76,7 @@ func (d *decoder) checkConditions(r *filter.Rule, usualPath *pattern.Pattern) {
 func hasBlankAtBar(expr string) bool {
 	for i, inClass := 0, false; i < len(expr)-1; i++ {
 		switch pair := expr[i : i+2]; {
-		case pair[0] == '\\':
+		case pair[0] == '\\', inClass && pair == ":]":
 			i++
 		case pair[0] == '[', pair[0] == ']':
 			inClass = pair[0] == '['

@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"net/netip"
 	"strings"
 
@@ -114,7 +115,7 @@ func addressesConflict(a, b string) bool {
 		return false
 	}
 	isLocal := func(host string) bool { return host == "localhost" || host == "127.0.0.1" }
-	return hostA == hostB || isLocal(hostA) && isLocal(hostB) || isAnyHost(hostA) || isAnyHost(hostB)
+	return hostA == hostB || net.ParseIP(hostA) != nil && net.ParseIP(hostA).Equal(net.ParseIP(hostB)) || isLocal(hostA) && isLocal(hostB) || isAnyHost(hostA) || isAnyHost(hostB)
 }
 
 // isAnyHost reports whether a listener gets the connections to all addresses. That with 0.0.0.0 has IPv6 too.

@@ -17,7 +17,7 @@ import (
 // Cache stores the responses of members that allow it.
 type Cache struct {
 	cache.Options `key:",inline"`
-	// paths, with all below them, that are the same for all tenants and hosts of a domain, such as `/static`; a response that has the host or the name of its tenant in it is not shared
+	// paths, with all below them, that are the same for all tenants and hosts of a domain, such as `/static`; a response that has the host or the name of its tenant in it is not shared; nor do requests with different `Origin` share, or with different API keys unless `ignore_headers` has these
 	SharedPaths []string `key:"shared_paths,optional" is:"rule path"`
 	// paths, with all below them, whose responses count as `public`: they are the same with any cookie or login, see
 	// [static files](cache.md#static-files); `{tenant}` has no meaning here, so use a rule with `path_regex`

@@ -35,7 +35,7 @@ type ForwardAuth struct {
 	Headers []string `key:"headers,optional" is:"name"`
 	// header of its response that names the tenant
 	TenantHeader string `key:"tenant_header,optional" is:"header field"`
-	// where browsers are sent after a 401, such as `/oauth2/start?rd={url}`; `{url}` is the address that they wanted
+	// where browsers are sent after a 401, such as `/oauth2/start?rd={url}`; `{url}` is the address that they wanted. At an own host whose target has a path, the login service must be below that path too
 	SignIn string `key:"sign_in,optional" query:"named"`
 	// longest wait for the service; then the client gets 503
 	Timeout time.Duration `key:"timeout" default:"5s" min:"1ms" max:"1m"`

@@ -2,6 +2,7 @@ package filter
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"jetway/balancer"
@@ -13,7 +14,7 @@ type HSTS time.Duration
 // New implements Settings.
 func (age HSTS) New(*Env) (Filter, error) {
 	const name = "Strict-Transport-Security"
-	value := fmt.Sprint("max-age=", int64(time.Duration(age)/time.Second))
+	value := fmt.Sprint("max-age=", int64(math.Ceil(time.Duration(age).Seconds()))) // 0 would delete it
 	return Filter{About: "adds " + name + ": " + value + " over HTTPS", Response: func(x *Exchange) {
 		if !x.mayHaveHSTS() {
 			return

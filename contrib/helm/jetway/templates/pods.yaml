@@ -55,7 +55,7 @@ readinessProbe:
   exec: {command: [jetway, health]}
   periodSeconds: 5
   timeoutSeconds: 3
-# Only for a process that hangs for a minute. It must not end a busy one.
+# Only for a process that hangs for a minute, or waits so long for its first orders. It must not end a busy one.
 livenessProbe:
   exec: {command: [jetway, health, --timeout, 10s]}
   periodSeconds: 10
