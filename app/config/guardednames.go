@@ -1,6 +1,7 @@
 package config
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 
@@ -16,7 +17,7 @@ type nameGuard struct {
 	service    string
 	host, path string // with {tenant} in place of the name
 	isFolder   bool
-	isPattern  bool // of a cluster, and no rule
+	isLostAt   func(pattern string) bool // only for a host pattern of a cluster
 }
 
 // GuardedNames returns those of all services.
@@ -27,7 +28,7 @@ func (c *Config) GuardedNames() GuardedNames {
 		for _, whole := range c.guardsOf(&c.Clusters[i]) {
 			for k := range identify {
 				g := whole
-				if name := g.cutName(&identify[k]); tenant.ValidName(name) && !slices.Contains(all[name], g) {
+				if name := g.cutName(&identify[k]); tenant.ValidName(name) {
 					all[name] = append(all[name], g)
 				}
 			}
@@ -50,12 +51,31 @@ func (c *Config) guardsOf(cl *balancer.ClusterConfig) (list []nameGuard) {
 	}
 	for _, pattern := range cl.Hosts {
 		host, _, _ := strings.Cut(pattern, "/")
-		path := pattern[len(host):]
-		if _, parent, _ := strings.Cut(host, "."); !slices.Contains(cl.Hosts, "*."+parent+path) || host[0] == '*' { // else any name comes here
-			list = append(list, nameGuard{service: cl.Service, host: host, path: strings.ToLower(path), isFolder: true, isPattern: true})
-		}
+		list = append(list, nameGuard{service: cl.Service, host: host, path: strings.ToLower(pattern[len(host):]),
+			isLostAt: func(other string) bool { return c.losesGuardAt(cl, other) }})
 	}
 	return list
+}
+
+// losesGuardAt reports whether the requests for a host and path get a cluster that lacks a guard of old.
+func (c *Config) losesGuardAt(old *balancer.ClusterConfig, address string) bool {
+	was := c.filters[old.Key]
+	for _, pattern := range patternsFor(address) {
+		hasPattern := func(cl balancer.ClusterConfig) bool {
+			return slices.ContainsFunc(cl.Hosts, func(host string) bool { return strings.EqualFold(host, pattern) })
+		}
+		lacksGuard := func(next balancer.ClusterConfig) bool {
+			is := c.filters[next.Key]
+			lacksRule := func(r filter.Rule) bool {
+				return r.IgnoresCase() && !slices.ContainsFunc(is.Rules, func(other filter.Rule) bool { return other.IgnoresCase() && reflect.DeepEqual(r.Match, other.Match) })
+			}
+			return hasPattern(next) && (len(balancer.LostKeys(old, &next, was.Guards(), is.Guards())) > 0 || slices.ContainsFunc(was.Rules, lacksRule))
+		}
+		if slices.ContainsFunc(c.Clusters, hasPattern) {
+			return !hasPattern(*old) && slices.ContainsFunc(c.Clusters, lacksGuard)
+		}
+	}
+	return false
 }
 
 func hostOfRule(r *filter.Rule) string {
@@ -64,7 +84,7 @@ func hostOfRule(r *filter.Rule) string {
 }
 
 func (c *Config) identifyIn(service string) []tenant.Rule {
-	if own := c.Tenants.Services[service]; own != nil {
+	if own, hasOwn := c.Tenants.Services[service]; hasOwn {
 		return own
 	}
 	return c.Tenants.Identify
@@ -79,7 +99,7 @@ func (d *decoder) checkLoginByHost(c *Config, r *filter.Rule, service string) {
 	for _, identify := range c.identifyIn(service) {
 		g := nameGuard{host: hostOfRule(r)}
 		if name := g.cutName(&identify); tenant.ValidName(name) {
-			d.warn(d.at(r), "the rule guards only this Host, so tenant "+name+" is open at any own host that it gets", "a rule for a plan that lists the tenant, or a service for this host")
+			d.warn(d.at(r), "the rule guards only this Host, so a tenant "+name+" would be open at any own host", "a rule for a plan that lists the tenant, or a service for this host")
 			return
 		}
 	}
@@ -105,7 +125,8 @@ func (g *nameGuard) cutName(r *tenant.Rule) (name string) {
 // LostBy returns a service in which a rename leaves a guarded path without any guard; empty: there is none.
 func (all GuardedNames) LostBy(old, next string) (service string) {
 	for _, was := range all[old] {
-		if !slices.ContainsFunc(all[next], was.isCoveredBy) {
+		if isRule := was.isLostAt == nil; isRule && !slices.ContainsFunc(all[next], was.isCoveredBy) ||
+			!isRule && was.isLostAt(strings.Replace(was.host+was.path, "{tenant}", next, 1)) {
 			return was.service
 		}
 	}
@@ -113,6 +134,6 @@ func (all GuardedNames) LostBy(old, next string) (service string) {
 }
 
 func (g nameGuard) isCoveredBy(other nameGuard) bool {
-	return g.isPattern == other.isPattern && (g.isPattern || g.service == other.service) && (other.host == "" || other.host == g.host) &&
+	return other.isLostAt == nil && g.service == other.service && (other.host == "" || other.host == g.host) &&
 		(!g.isFolder && other.path == g.path || other.isFolder && (other.path == "" || strings.HasPrefix(g.path+"/", other.path+"/")))
 }

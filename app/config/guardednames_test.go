@@ -32,6 +32,10 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, own: {m
 		}
 	}
 	f("hosts: [acme.a.test]", "")
+	f("hosts: [acme.a.test]}, defaults: {basic_auth: users.htpasswd, rules: [{path_prefix: /.git, respond: 404}]", "")
+	f("hosts: [acme.a.test], identify: [], basic_auth: users.htpasswd", "")
+	f("hosts: [b.test, b.test/t/acme], basic_auth: users.htpasswd", "")
+	f(`hosts: [acme.a.test], basic_auth: users.htpasswd}, weak: {hosts: [apex.a.test], members: ["10.0.0.3:80"], allow_from: [10.0.0.0/8]`, "own")
 	f("hosts: [acme.a.test], basic_auth: users.htpasswd", "own")
 	f("hosts: [acme.a.test/admin], allow_from: [10.0.0.0/8]", "own")
 	f("hosts: [a.test/t/acme], basic_auth: users.htpasswd", "own")

@@ -86,17 +86,24 @@ func widerNames(name string) (list []string) {
 
 // patternAbove returns the pattern that the requests of another one would get without it; nil: none.
 func patternAbove(hosts map[string]*hostAccess, pattern string) *hostAccess {
-	name, _, _ := strings.Cut(pattern, "/")
-	for _, other := range append([]string{name}, widerNames(name)...) {
-		for folder := pattern[len(name):]; ; folder = folder[:strings.LastIndexByte(folder, '/')] {
-			if h := hosts[other+folder]; h != nil && h.pattern != pattern {
-				return h
-			} else if folder == "" {
-				break
-			}
+	for _, other := range patternsFor(pattern)[1:] {
+		if h := hosts[other]; h != nil {
+			return h
 		}
 	}
 	return nil
+}
+
+// patternsFor returns a pattern and all wider ones, as its requests try them.
+func patternsFor(pattern string) (list []string) {
+	name, _, _ := strings.Cut(pattern, "/")
+	for _, other := range append([]string{name}, widerNames(name)...) {
+		for folder := pattern[len(name):]; folder != ""; folder = folder[:strings.LastIndexByte(folder, '/')] {
+			list = append(list, other+folder)
+		}
+		list = append(list, other)
+	}
+	return list
 }
 
 // compareHosts warns of what the requests for a folder lose by getting the pattern to in place of from.

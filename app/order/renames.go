@@ -77,7 +77,7 @@ func (e *Env) checkGuardsFollow(old, next string) error {
 		return nil
 	}
 	if service := e.GuardLostBy(old, next); service != "" {
-		return conflict(&FieldError{"name", fmt.Errorf("a rule or host of service %s guards %s by name, so it would lose that; copy each for %s first", service, old, next)})
+		return conflict(&FieldError{"name", fmt.Errorf("a rule or host of service %s guards %s by name, so it would lose that; copy each for %s first, and for a host repeat identify in its service", service, old, next)})
 	}
 	return nil
 }
