@@ -87,7 +87,7 @@ func (r *request) clientPath(path []byte, ofCookie bool) []byte {
 		path = replaceParent(path, new, old, ofCookie)
 	}
 	if own := r.ownPath(); own != "" {
-		if short := replaceParent(path, own, "", ofCookie); ofCookie || bytes.Equal(short, replaceParent(short, own, "", false)) { // else a request for it would not get the prefix
+		if short := replaceParent(path, own, "", ofCookie); !isBelowEscaped(short, own) { // else a request for it would not get the prefix
 			path = short
 		}
 	}

@@ -152,7 +152,9 @@ func readForm(text string) url.Values {
 // checkFilters refuses a known parameter that is malformed. Without it, the response could have the bills of all tenants.
 func (r *route) checkFilters(raw string) error {
 	for pair := range strings.SplitSeq(raw, "&") {
-		if name, _, isList := strings.Cut(strings.Replace(strings.ToLower(pair), "%5b", "[", 1), "["); isList && indexOf(r.query, name) >= 0 {
+		given, _, _ := strings.Cut(pair, "=")
+		given, _ = url.QueryUnescape(given) // a malformed name is no known one
+		if name, _, isList := strings.Cut(given, "["); isList && indexOf(r.query, name) >= 0 {
 			return &order.FieldError{Field: name, Err: fmt.Errorf("parameter %s is a list; expected %s=VALUE", quote(name), name)}
 		}
 		_, err := url.ParseQuery(pair)

@@ -76,8 +76,10 @@ func (d *decoder) checkConditions(r *filter.Rule, usualPath *pattern.Pattern) {
 func hasBlankAtBar(expr string) bool {
 	for i, inClass := 0, false; i < len(expr)-1; i++ {
 		switch pair := expr[i : i+2]; {
-		case pair[0] == '\\', inClass && pair == ":]":
+		case pair[0] == '\\':
 			i++
+		case inClass && pair == "[:":
+			i += strings.Index(expr[i:], ":]") + 1
 		case pair[0] == '[', pair[0] == ']':
 			inClass = pair[0] == '['
 		case !inClass && (pair == "| " || pair == " |"):

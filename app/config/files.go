@@ -191,10 +191,10 @@ func checkLogPath(path string) error {
 	return noteUnwritable(path, dir)
 }
 
-// noteUnwritable is only a note, because Jetway can run as another user. Standard output works without access to its path.
+// noteUnwritable is only a note, because Jetway can run as another user. A link can lead to standard output, which needs no access.
 func noteUnwritable(log, place string) error {
-	target, err := filepath.EvalSymlinks(place)
-	if err != nil || strings.HasPrefix(place, "/dev/") || strings.HasPrefix(target, "/dev/") || unix.Faccessat(unix.AT_FDCWD, place, unix.W_OK, unix.AT_EACCESS) != unix.EACCES {
+	_, err := os.Readlink(log)
+	if isLink := err == nil; isLink || strings.HasPrefix(log, "/dev/") || unix.Faccessat(unix.AT_FDCWD, place, unix.W_OK, unix.AT_EACCESS) != unix.EACCES {
 		return nil
 	}
 	return fileNotes{{Path: log, Err: problem.New(fmt.Sprintf("cannot be written by user %d, so Jetway would not start as this user", os.Geteuid()), "write access to "+quote(place))}}

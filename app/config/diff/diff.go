@@ -356,7 +356,7 @@ func (g *hostGroup) compareRequest(who, name string, form tenant.Rule, tenantNam
 	b, a := g.before.destination(&r, &g.beforeDecision), g.after.destination(&r, &g.afterDecision)
 	g.recordTenantChange(b, a)
 	g.noteLosses()
-	if b == a || b == noDestination+string(balancer.UnknownHost) {
+	if b == a || b == noDestination+string(balancer.UnknownHost) || name != "" && g.isOfOtherTenant(name) {
 		return
 	}
 	kind := "tenants"
@@ -383,6 +383,12 @@ func (g *hostGroup) compareRequest(who, name string, form tenant.Rule, tenantNam
 func (g *hostGroup) isOfMadeUpTenant(name string) bool {
 	b, a := g.beforeDecision.Tenant.Name(), g.afterDecision.Tenant.Name()
 	return strings.HasPrefix(g.hosts[0], "*.") && (string(b) == testName || string(a) == testName) && string(b) != name && string(a) != name
+}
+
+// isOfOtherTenant reports whether the host pattern has made the last test request one of another known tenant, which has its own.
+func (g *hostGroup) isOfOtherTenant(name string) bool {
+	b, a := &g.beforeDecision.Tenant, &g.afterDecision.Tenant
+	return b.Outcome == tenant.Known && string(b.Name()) != name && string(a.Name()) != name
 }
 
 // collectMoves returns the moves and adds their tenants to moved.
