@@ -80,7 +80,7 @@ type ListenerConfig struct {
 	// say that the client uses TLS
 	ProxyProtocol bool `key:"proxy_protocol"`
 	// clients that may use HTTP/2: `tls`: those with TLS; `always`: also those without TLS that begin with HTTP/2, such as
-	// gRPC clients; `never`: none
+	// gRPC clients; `never`: none. Members get their header names in lower case
 	HTTP2 HTTP2Mode `key:"http2" words:"tls,always,never" default:"tls"`
 	// also offer [HTTP/3](https.md#http3), on the same port with UDP; needs tls. A connection stalls if the MTU of its path falls
 	HTTP3 bool `key:"http3"`
@@ -140,7 +140,7 @@ type Timeouts struct {
 	ResponseIdle time.Duration `key:"response_idle" default:"5m"`
 	// for the whole request, but not for a WebSocket
 	Total time.Duration `key:"total"`
-	// upgraded connection (WebSocket) or gRPC call without data
+	// upgraded connection (WebSocket) or gRPC call without data; once a WebSocket client has ended its stream, at most `header`
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
 	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade
 	Drain time.Duration `key:"drain" default:"30s"`

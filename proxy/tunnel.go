@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"io"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 // tunnel connects client and member after an upgrade. It ends when both
 // directions have ended, one has failed, or there was no data for
 // timeouts.upgrade_idle. If only one side ends its stream, the other direction
-// stays open.
+// stays open, but see awaitEnd.
 func (a *attempt) tunnel() {
 	r, w, c, mc := a.request, a.response, a.request.conn, a.mc
 	a.stopHelpers()
@@ -47,7 +48,8 @@ func (a *attempt) tunnel() {
 			mc.Close()
 		}
 	}
-	up, sent := make(chan struct{}), int64(0)
+	up, down, sent := make(chan struct{}), make(chan struct{}), int64(0)
+	isWebSocket := strings.EqualFold(r.head.Upgrade, "websocket")
 	go func() {
 		defer close(up)
 		in := tcp.Buffer{Pool: &c.server.headBuffers} // c.in keeps the headers
@@ -55,9 +57,14 @@ func (a *attempt) tunnel() {
 		in.Replace(c.in.Unread())
 		c.in.Take(c.in.Len())
 		run(&mc.Conn, &c.stream, &in, func(n int) { sent += int64(n); r.countReceived(sent) })
+		if limit := r.config.Timeouts.Header; isWebSocket && limit > 0 && !t.awaitEnd(down, limit) {
+			c.socket.Close()
+			mc.Close()
+		}
 	}()
 	run(&c.stream, &mc.Conn, &a.input, func(n int) { w.bytes += int64(n); a.countSent(0) })
 	hasSentAll.Store(true)
+	close(down)
 	<-up
 	r.body.Received += sent
 }
@@ -95,6 +102,19 @@ const (
 type tunnel struct {
 	idleTimeout time.Duration // 0: no limit
 	lastDataAt  atomic.Int64  // when the last data arrived in either direction, in Unix nanoseconds
+}
+
+// awaitEnd reports whether the member's direction has ended before it was silent for limit. A WebSocket client that ends its stream
+// has left, and a member that hangs must not keep its place among the requests of the tenant.
+func (t *tunnel) awaitEnd(ended <-chan struct{}, limit time.Duration) bool {
+	for left := limit; left > 0; left = limit - time.Since(time.Unix(0, t.lastDataAt.Load())) {
+		select {
+		case <-ended:
+			return true
+		case <-time.After(left):
+		}
+	}
+	return false
 }
 
 // copy copies data until src ends, then closes dst for writing. It calls moved
