@@ -25,7 +25,7 @@ type fill struct {
 // blockedMax is how long a slow client can hold up those who wait for its response. Then one of them asks a member.
 const blockedMax = 250 * time.Millisecond
 
-// arrivalMax is how long requests wait for a body whose headers are there. A member can send it for as long as it makes it, as
+// arrivalMax is how long requests wait for a body without a length, once its headers are there. A member can send it for as long as it makes it, as
 // with live video, and its clients need each piece at once.
 const arrivalMax = 500 * time.Millisecond
 
@@ -49,7 +49,7 @@ func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
 	e.key, e.hash, e.context, e.owner, e.shared = string(v.key), v.hash, string(v.Context), v.owner(), v.SharedAs != ""
 	e.keepOfMember(h.Fields[:ofMember])
 	v.next, v.stores = e, true
-	if f := v.flight; f != nil && v.arrival == nil {
+	if f := v.flight; f != nil && v.arrival == nil && h.ContentLength < 0 {
 		v.arrival = time.AfterFunc(arrivalMax, func() { close(f.late) })
 	}
 	if h.Status == 204 || h.ContentLength == 0 {
