@@ -329,8 +329,8 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	if a.upload.goesOn && r.table.Caches() { // until now, the member could only serve the old content
 		a.forgetTarget()
 	}
-	if mc.lastWasHEAD = string(r.head.Method) == "HEAD"; mc.lastWasHEAD && a.input.Len() > 0 {
-		mc.pool.responseRecord().afterHEAD.Store(true) // next time, that body can be late
+	if mc.lastHadNoBody = string(r.head.Method) == "HEAD" || a.head.Status == 204 || a.head.Status == 304; mc.lastHadNoBody && a.input.Len() > 0 {
+		mc.pool.responseRecord().sendsForbiddenBody.Store(true) // next time, that body can be late
 	}
 	reuse = f == noFault && err == nil && (r.complete || a.upload.complete) && a.head.KeepAlive() && a.body.Framing != http1.UntilClose &&
 		a.input.Len() == 0 && !a.mayGetForbiddenBody() && mc.hasNothingDecrypted()

@@ -28,6 +28,28 @@ func TestBodyAfterHead(t *testing.T) {
 	}
 }
 
+func TestBodyAfterStatusWithoutOne(t *testing.T) {
+	t.Parallel()
+	for _, status := range []string{"204", "304"} {
+		s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/empty" {
+				c, in, _ := http.NewResponseController(w).Hijack()
+				defer c.Close()
+				io.WriteString(c, "HTTP/1.1 "+status+" Nothing\r\n\r\n")
+				http.ReadRequest(in.Reader)
+				io.WriteString(c, "null\r\n\r\n")
+			}
+		}})
+		for _, want := range []int{502, 200, 200} {
+			client := s.dial()
+			client.ask("GET /empty")
+			if got := client.ask("GET /").StatusCode; got != want {
+				t.Fatalf("%d after %s, want %d", got, status, want)
+			}
+		}
+	}
+}
+
 // TestPromptBodyAfterHeadWarnsOfLateOnes: a late one can look like a response, which nothing would reveal.
 func TestPromptBodyAfterHeadWarnsOfLateOnes(t *testing.T) {
 	t.Parallel()

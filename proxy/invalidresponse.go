@@ -49,9 +49,9 @@ func (l *failureLogLimiter) allow(now time.Time) (ok bool, dropped int) {
 
 // responseRecord has the mistakes in the responses of one endpoint.
 type responseRecord struct {
-	corrected [http1.MistakeCount]atomic.Uint64
-	invalid   atomic.Pointer[InvalidResponse] // the latest one; nil: none
-	afterHEAD atomic.Bool                     // a body or an invalid response has followed a response to HEAD
+	corrected          [http1.MistakeCount]atomic.Uint64
+	invalid            atomic.Pointer[InvalidResponse] // the latest one; nil: none
+	sendsForbiddenBody atomic.Bool                     // a body or an invalid response has followed a response without one
 }
 
 // InvalidResponse says why a client got 502 instead of a member's response.
@@ -74,8 +74,8 @@ func LastInvalidResponse(e *balancer.Endpoint) *InvalidResponse {
 // mayGetForbiddenBody reports whether the member may still send a body that its response must not have. Each response to HEAD
 // announces one, so only a member that seems to have sent one before is suspected. A login needs its connection in any case.
 func (a *attempt) mayGetForbiddenBody() bool {
-	if mc := a.mc; mc.lastWasHEAD && !mc.authenticated {
-		if record := mc.pool.responses.Load(); record != nil && record.afterHEAD.Load() {
+	if mc := a.mc; mc.lastHadNoBody && !mc.authenticated {
+		if record := mc.pool.responses.Load(); record != nil && record.sendsForbiddenBody.Load() {
 			return true
 		}
 	}
@@ -132,8 +132,8 @@ func (a *attempt) invalid(rule string, line []byte) fault {
 	a.brokenRule = rule
 	now := time.Now()
 	record := a.mc.pool.responseRecord()
-	if record.invalid.Store(&InvalidResponse{now, rule}); a.mc.lastWasHEAD {
-		record.afterHEAD.Store(true)
+	if record.invalid.Store(&InvalidResponse{now, rule}); a.mc.lastHadNoBody {
+		record.sendsForbiddenBody.Store(true)
 	}
 	if e := a.request.server.failureEvent(invalidResponse); e != nil {
 		a.describe(e, rule, line).Bytes("request_id", a.request.id()).Msg("rejected an invalid response of a member; the client gets status 502 or an incomplete response; rule and line say what is wrong")

@@ -30,7 +30,7 @@ type memberConn struct {
 	idleSince             time.Duration // when it became idle, relative to ConnPools.epoch
 	idleMillis            int32         // see idleTimeout; small, so that all fits into two cache lines
 	hasNamedTimeout       bool          // the member has, in Keep-Alive
-	lastWasHEAD           bool          // of the requests that it has completed
+	lastHadNoBody         bool          // its last response was to HEAD, or 204 or 304
 }
 
 func (mc *memberConn) idleTimeout() time.Duration {

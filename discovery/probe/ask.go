@@ -313,7 +313,7 @@ func sendOptionsRequest(conn net.Conn, t *balancer.CheckTarget) (string, error) 
 		return "", errors.New("connection closed without a response")
 	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
 		return "", err
-	case !bytes.HasPrefix(head[:], []byte("HTTP/1.")):
+	case !bytes.HasPrefix(bytes.TrimLeft(head[:], "\r\n"), []byte("HTTP/")):
 		return "", errors.New("the response is not HTTP")
 	}
 	return "responds", nil
