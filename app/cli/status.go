@@ -157,7 +157,7 @@ func membersCommand() *cobra.Command {
   suspect   gossip lost it; used only if no better member is available
   ejected   failed requests a moment ago; gets no requests for a while
   down      failed health checks; gets no requests until they succeed
-  draining  finishes its requests and gets no new ones
+  draining  gets no new sessions; serves its own unless it is also ejected
   lost      failed and did not come back; shown for an hour
   unused    no service uses its domain and sub-domain
 

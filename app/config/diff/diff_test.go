@@ -41,4 +41,23 @@ services: {app: {hosts: ["*.%[1]s"], domains: {%[4]s}}}}`, zone, moreRules, unkn
 	f(side("a.test", "", "refuse", "d: {}"), side("b.test", "", "refuse", "d: {}"), "[acme bank] d -> nowhere: no_host")
 	const other = `, {host: "{tenant}.b.test"}`
 	f(side("a.test", other, "default", "d: {tenants: [acme]}, e: {}"), side("a.test", other, "default", "d: {tenants: [acme]}, f: {}"), "[bank] e -> f")
+	f(side("a.test", "", "refuse", "d: {}"), side("a.test", "", "refuse", "d: {}, e: {hosts: [bank.a.test]}"), "[bank] d -> e", "[bank] d -> e")
+}
+
+func TestSessionsEndWithKeyOfPeers(t *testing.T) {
+	side := func(more string) *Side {
+		c, err := config.Parse("f", []byte(`{services: {app: {hosts: [a.test], members: ["10.0.0.1:80"], affinity: {mode: cookie}}}`+more+"}"), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, err := NewSide(c, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	alone, pair := side(""), side(`, standby: {address: "10.0.0.4:4100", peers: ["10.0.0.5:4100"], key_file: k}`)
+	if leaves, joins := Compare(pair, alone).SessionsThatBreak, Compare(alone, pair).SessionsThatBreak; len(leaves) != 1 || len(joins) != 0 {
+		t.Errorf("it leaves: %q; it joins: %q", leaves, joins)
+	}
 }

@@ -41,6 +41,14 @@ func clustersByKey(c *config.Config) map[balancer.ClusterID]*balancer.ClusterCon
 	return all
 }
 
+// losesSharedKey reports whether the secret goes from which the key of sessions is derived.
+func losesSharedKey(before, after *config.Config) bool {
+	if before.Proxy.SiteLink != nil {
+		return after.Proxy.SiteLink == nil
+	}
+	return before.Standby != nil && before.Standby.KeyFile != "" && (after.Standby == nil || after.Standby.KeyFile == "")
+}
+
 // compareSessions finds the sessions that break.
 func (d *Changes) compareSessions(before, after *Side) {
 	clusters := clustersByKey(after.cfg)
@@ -66,6 +74,8 @@ func (d *Changes) compareSessions(before, after *Side) {
 			d.addBrokenSessions(all, "all sessions of %s: affinity.mode changes from %s to %s", b.Key, x.Mode, y.Mode)
 		case x.KeyFile != y.KeyFile:
 			d.addBrokenSessions(all, "all sessions of %s, unless the new key_file also contains the old key", b.Key)
+		case x.KeyFile == "" && (x.Mode == balancer.AffinityCookie || x.Mode == balancer.AffinityLearn) && losesSharedKey(before.cfg, after.cfg):
+			d.addBrokenSessions(all, "all sessions of %s: their key came from that of the peers or sites", b.Key)
 		case x.Mode == balancer.AffinityCookie && x.Cookie.Name != y.Cookie.Name:
 			d.addBrokenSessions(all, "all sessions of %s: the name of the cookie changes", b.Key)
 		case (x.Mode == balancer.AffinityLearn || x.Mode == balancer.AffinityRoute) && !isSubset(x.Cookies, y.Cookies):
