@@ -18,6 +18,7 @@ import (
 	"jetway/app/admin"
 	"jetway/app/migrate"
 	"jetway/discovery"
+	"jetway/internal/loop"
 	"jetway/tenant/proof"
 )
 
@@ -218,6 +219,11 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 	late := fmt.Errorf("the new process was not ready after %v; the log has its messages", timeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, late)
 	defer cancel()
+	for lb.orders.Store.Waiting() { // the new process would take its orders for all
+		if !loop.Pause(ctx, membersPoll) {
+			return r, errors.New("it is still copying the orders of the others; try again later")
+		}
+	}
 	select {
 	case <-lb.gossipFree: // otherwise three processes would want the gossip port
 	case <-ctx.Done():

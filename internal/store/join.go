@@ -18,6 +18,8 @@ const (
 	startWait = 2 * time.Second
 	// joinWait is for one that has not joined, while an address is silent without being down.
 	joinWait = 5 * time.Second
+	// resumeWait is how long after the start a copy that breaks gets startWait again, as its source can be restarting.
+	resumeWait = 30 * time.Second
 )
 
 // folderState is the record in which a folder describes itself.
@@ -49,6 +51,19 @@ type joining struct {
 	hasPeers     bool
 	copiesPeer   bool // one that has joined is giving its records
 	whyNotJoined string
+
+	fromOthers, fromDatabase firstCopy
+}
+
+// firstCopy is one for which requests wait.
+type firstCopy struct{ seenAt time.Time }
+
+// goesOn reports whether it runs, or has done so a moment ago. age is that of the wait.
+func (c *firstCopy) goesOn(runs bool, age time.Duration) bool {
+	if runs {
+		c.seenAt = time.Now()
+	}
+	return runs || time.Since(c.seenAt) < startWait && age < resumeWait
 }
 
 // begin continues as the load balancer that the folder was, if that is whole.
@@ -231,7 +246,9 @@ func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting boo
 		s.whyNotJoined = "its peers have not reached all that they know"
 	}
 	age := time.Since(s.began)
-	awaitsDatabase := s.awaitsDatabaseLocked(age)
+	copiesDatabase := s.Waiting() && s.remote != nil && !s.hasUsLocked() && s.fromDatabase.goesOn(s.remote.isCopyingLocked(), age)
+	copyGoesOn = s.Waiting() && s.fromOthers.goesOn(copyGoesOn, age) || copiesDatabase
+	awaitsDatabase := copiesDatabase || s.awaitsDatabaseLocked(age)
 	if awaitsDatabase {
 		s.whyNotJoined, isCopying = strings.Join(append(lacking, "the database"), ", "), isCopying || s.isBlank && s.Waiting() || s.remote.isCopyingLocked()
 	}
@@ -244,10 +261,10 @@ func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting boo
 	}
 	switch {
 	case s.caughtUp && s.mayBeBehind && s.whyNotJoined != "":
-		return s.Waiting() && (age < startWait || copyGoesOn || awaitsDatabase && s.remote.isCopyingLocked())
+		return copyGoesOn || s.Waiting() && age < startWait
 	case s.caughtUp || !s.opts.HasOthers && !awaitsDatabase:
 		return false
-	case isCopying && (!s.Joined() || s.Waiting()):
+	case copyGoesOn || isCopying && (!s.Joined() || s.Waiting()):
 		return true
 	case s.Joined() || allDown:
 		return s.Waiting() && age < startWait

@@ -3,6 +3,7 @@ package store_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -59,6 +60,32 @@ func TestReturningOnesWaitForTheThird(t *testing.T) {
 			}
 			if got := of(p).orders.Get("k").Value; (got == "revoked") != answers || time.Since(began) > 3*time.Second {
 				t.Errorf("it serves after %v, with the order %q", time.Since(began), got)
+			}
+		})
+	}
+}
+
+func TestWaitOutlastsBreakInCopy(t *testing.T) {
+	for _, resumes := range []bool{true, false} {
+		scene(t, true, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+			const count = 50
+			w.Crash(b)
+			for i := range count {
+				of(a.Process).orders.Take(store.Here, store.Record{Key: fmt.Sprint(i), Version: store.Version{Number: time.Now().UnixMilli()}, Value: "revoked"})
+			}
+			w.Distance.Store(int64(800 * time.Millisecond))
+			p, began := w.Start(b), time.Now()
+			time.Sleep(2100 * time.Millisecond)
+			w.Isolate(a)
+			w.Distance.Store(0)
+			if time.Sleep(time.Second); resumes {
+				w.Heal()
+			}
+			for p.Store.Waiting() && time.Since(began) < time.Minute {
+				time.Sleep(time.Millisecond)
+			}
+			if got := of(p).orders.Len(); (got == count) != resumes || time.Since(began) > 5*time.Second {
+				t.Errorf("it serves after %v, with %d orders", time.Since(began), got)
 			}
 		})
 	}

@@ -376,7 +376,9 @@ func (s *Store) compare(ctx context.Context, c Contact, l *link) (at cursor, err
 	at.sent = s.newest()
 	for done := 0; done < shardCount || len(lacking) > 0; {
 		m := &message{First: (first + done) % shardCount, Count: shardCount - done, records: append(s.first(far), lacking...)}
-		m.Sums, m.Most = s.checksums(far)
+		if m.Sums, m.Most = s.checksums(far); at.run == 0 && s.Waiting() {
+			m.Most = 1 // requests wait for a copy only after its first reply, so that one must be quick
+		}
 		reply, sums, err := s.call(ctx, c, l, m)
 		switch {
 		case err != nil:

@@ -56,7 +56,7 @@ func TestSessionsEndWithKeyOfPeers(t *testing.T) {
 		}
 		return s
 	}
-	alone, pair := side(""), side(`, standby: {address: "10.0.0.4:4100", peers: ["10.0.0.5:4100"], key_file: k}`)
+	alone, pair := side(""), side(`, standby: {listen: "10.0.0.4:4100", peers: ["10.0.0.5:4100"], key_file: k}`)
 	if leaves, joins := Compare(pair, alone).SessionsThatBreak, Compare(alone, pair).SessionsThatBreak; len(leaves) != 1 || len(joins) != 0 {
 		t.Errorf("it leaves: %q; it joins: %q", leaves, joins)
 	}
