@@ -52,12 +52,28 @@ func (c *Config) guardsOf(cl *balancer.ClusterConfig) (list []nameGuard) {
 	for _, pattern := range cl.Hosts {
 		host, _, _ := strings.Cut(pattern, "/")
 		list = append(list, nameGuard{service: cl.Service, host: host, path: strings.ToLower(pattern[len(host):]),
-			isLostAt: func(other string) bool { return c.losesGuardAt(cl, other) }})
+			isLostAt: func(other string) bool { return c.losesGuardBelow(cl, other) }})
 	}
 	return list
 }
 
-// losesGuardAt reports whether the requests for a host and path get a cluster that lacks a guard of old.
+// losesGuardBelow is losesGuardAt for an address and all folders below it that have a host pattern.
+func (c *Config) losesGuardBelow(old *balancer.ClusterConfig, address string) bool {
+	name, _, _ := strings.Cut(address, "/")
+	names := append(widerNames(name), name)
+	for i := range c.Clusters {
+		for _, pattern := range c.Clusters[i].Hosts {
+			host, _, _ := strings.Cut(pattern, "/")
+			if below := name + strings.ToLower(pattern[len(host):]); slices.Contains(names, host) && strings.HasPrefix(below, address+"/") && c.losesGuardAt(old, below) {
+				return true
+			}
+		}
+	}
+	return c.losesGuardAt(old, address)
+}
+
+// losesGuardAt reports whether the requests for a host and path get a cluster that may lack a guard of old. Any other rule can be
+// an exception to one.
 func (c *Config) losesGuardAt(old *balancer.ClusterConfig, address string) bool {
 	was := c.filters[old.Key]
 	for _, pattern := range patternsFor(address) {
@@ -66,10 +82,7 @@ func (c *Config) losesGuardAt(old *balancer.ClusterConfig, address string) bool 
 		}
 		lacksGuard := func(next balancer.ClusterConfig) bool {
 			is := c.filters[next.Key]
-			lacksRule := func(r filter.Rule) bool {
-				return r.IgnoresCase() && !slices.ContainsFunc(is.Rules, func(other filter.Rule) bool { return other.IgnoresCase() && reflect.DeepEqual(r.Match, other.Match) })
-			}
-			return hasPattern(next) && (len(balancer.LostKeys(old, &next, was.Guards(), is.Guards())) > 0 || slices.ContainsFunc(was.Rules, lacksRule))
+			return hasPattern(next) && (len(balancer.LostKeys(old, &next, was.Guards(), is.Guards())) > 0 || !reflect.DeepEqual(was.Rules, is.Rules))
 		}
 		if slices.ContainsFunc(c.Clusters, hasPattern) {
 			return !hasPattern(*old) && slices.ContainsFunc(c.Clusters, lacksGuard)

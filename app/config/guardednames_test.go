@@ -32,6 +32,9 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, own: {m
 		}
 	}
 	f("hosts: [acme.a.test]", "")
+	f("hosts: [acme.a.test], rules: []}, defaults: {basic_auth: users.htpasswd, rules: [{path_prefix: /api, basic_auth: off}]", "own")
+	f("hosts: [acme.a.test], rules: [{path_prefix: /a, respond: 403}]}, defaults: {rules: [{path_prefix: /a, basic_auth: users.htpasswd}]", "own")
+	f(`hosts: [acme.a.test]}, defaults: {basic_auth: users.htpasswd}, api: {hosts: ["*.a.test/api"], members: ["10.0.0.3:80"], basic_auth: off`, "own")
 	f("hosts: [acme.a.test]}, defaults: {basic_auth: users.htpasswd, rules: [{path_prefix: /.git, respond: 404}]", "")
 	f("hosts: [acme.a.test], identify: [], basic_auth: users.htpasswd", "")
 	f("hosts: [b.test, b.test/t/acme], basic_auth: users.htpasswd", "")
