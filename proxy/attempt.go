@@ -314,7 +314,8 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	if a.isReplaced() {
 		a.reportComplete()
 		a.stopHelpers()
-		reuse = err == nil && a.head.Status == 304 && a.head.KeepAlive() && a.input.Len() == 0 && !a.head.AnnouncesForbiddenBody() && mc.hasNothingDecrypted()
+		a.noteForbiddenBody()
+		reuse = err == nil && a.head.Status == 304 && a.head.KeepAlive() && a.input.Len() == 0 && !a.mayGetForbiddenBody() && mc.hasNothingDecrypted()
 		return filterReplied, true
 	}
 	if f = a.forwardResponse(); f == noFault {
@@ -329,9 +330,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	if a.upload.goesOn && r.table.Caches() { // until now, the member could only serve the old content
 		a.forgetTarget()
 	}
-	if mc.lastHadNoBody = string(r.head.Method) == "HEAD" || a.head.Status == 204 || a.head.Status == 304; mc.lastHadNoBody && a.input.Len() > 0 {
-		mc.pool.responseRecord().sendsForbiddenBody.Store(true) // next time, that body can be late
-	}
+	a.noteForbiddenBody()
 	reuse = f == noFault && err == nil && (r.complete || a.upload.complete) && a.head.KeepAlive() && a.body.Framing != http1.UntilClose &&
 		a.input.Len() == 0 && !a.mayGetForbiddenBody() && mc.hasNothingDecrypted()
 	if reuse {

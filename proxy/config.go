@@ -140,7 +140,7 @@ type Timeouts struct {
 	ResponseIdle time.Duration `key:"response_idle" default:"5m"`
 	// for the whole request, but not for a WebSocket
 	Total time.Duration `key:"total"`
-	// upgraded connection (WebSocket) or gRPC call without data; once a WebSocket client has ended its stream, at most `header`
+	// upgraded connection (WebSocket) or gRPC call without data; once a WebSocket client has ended its stream, at most twice `header`
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
 	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade
 	Drain time.Duration `key:"drain" default:"30s"`

@@ -71,6 +71,14 @@ func LastInvalidResponse(e *balancer.Endpoint) *InvalidResponse {
 	return nil
 }
 
+// noteForbiddenBody is called at the end of a response.
+func (a *attempt) noteForbiddenBody() {
+	r, mc := a.request, a.mc
+	if mc.lastHadNoBody = string(r.head.Method) == "HEAD" || a.head.Status == 204 || a.head.Status == 304; mc.lastHadNoBody && a.input.Len() > 0 {
+		mc.pool.responseRecord().sendsForbiddenBody.Store(true) // next time, that body can be late
+	}
+}
+
 // mayGetForbiddenBody reports whether the member may still send a body that its response must not have. Each response to HEAD
 // announces one, so only a member that seems to have sent one before is suspected. A login needs its connection in any case.
 func (a *attempt) mayGetForbiddenBody() bool {
@@ -132,7 +140,7 @@ func (a *attempt) invalid(rule string, line []byte) fault {
 	a.brokenRule = rule
 	now := time.Now()
 	record := a.mc.pool.responseRecord()
-	if record.invalid.Store(&InvalidResponse{now, rule}); a.mc.lastHadNoBody {
+	if record.invalid.Store(&InvalidResponse{now, rule}); a.mc.lastHadNoBody && !bytes.HasPrefix(a.input.Unread(), []byte("HTTP/")) {
 		record.sendsForbiddenBody.Store(true)
 	}
 	if e := a.request.server.failureEvent(invalidResponse); e != nil {

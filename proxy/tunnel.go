@@ -102,19 +102,23 @@ const (
 type tunnel struct {
 	idleTimeout time.Duration // 0: no limit
 	lastDataAt  atomic.Int64  // when the last data arrived in either direction, in Unix nanoseconds
+	writeSteps  atomic.Int64  // counts the begin and the end of each write that can block
 }
 
 // awaitEnd reports whether the member's direction has ended before it was silent for limit. A WebSocket client that ends its stream
 // has left, and a member that hangs must not keep its place among the requests of the tenant.
 func (t *tunnel) awaitEnd(ended <-chan struct{}, limit time.Duration) bool {
-	for left := limit; left > 0; left = limit - time.Since(time.Unix(0, t.lastDataAt.Load())) {
+	for {
+		steps, dataAt := t.writeSteps.Load(), t.lastDataAt.Load()
 		select {
 		case <-ended:
 			return true
-		case <-time.After(left):
+		case <-time.After(limit):
+		}
+		if steps%2 == 0 && steps == t.writeSteps.Load() && dataAt == t.lastDataAt.Load() {
+			return false
 		}
 	}
-	return false
 }
 
 // copy copies data until src ends, then closes dst for writing. It calls moved
@@ -127,7 +131,9 @@ func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) copyE
 	for now := time.Now(); ; {
 		if in.Len() > 0 {
 			dst.SetWriteTimeout(t.idleTimeout, now)
+			t.writeSteps.Add(1)
 			n, err := dst.Write(in.Unread())
+			t.writeSteps.Add(1)
 			if moved(n); tcp.TimedOut(err) {
 				return copyFailed
 			} else if err != nil {
