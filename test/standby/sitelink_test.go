@@ -96,8 +96,8 @@ func TestSiteTenantFilesDiffer(t *testing.T) {
 	}
 }
 
-// TestOwnHostElsewhere: the host of a tenant works at the other site, and its redirects and cookies are changed only
-// once.
+// TestOwnHostElsewhere: the host of a tenant works at the other site, and its redirects and cookies lose its path.
+// A URL that has this twice stays, because a request for the rest would get another page.
 func TestOwnHostElsewhere(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
@@ -105,14 +105,14 @@ func TestOwnHostElsewhere(t *testing.T) {
 	sites := startSites(t, options{tenants: [2]string{tenants, tenants}})
 	for _, m := range sites[1].members {
 		m.SetScript(func(c *harness.MemberConn, r *harness.Request) {
-			c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\nLocation: /t/acme.com/t/acme.com/x\r\nSet-Cookie: a=b; Path=/t/acme.com/y\r\nContent-Length: %d\r\n\r\n%s", len(r.Line), r.Line))
+			c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\nLocation: /t/acme.com/t/acme.com/x\r\nContent-Location: /t/acme.com/z\r\nSet-Cookie: a=b; Path=/t/acme.com/y\r\nContent-Length: %d\r\n\r\n%s", len(r.Line), r.Line))
 		})
 	}
 	sites[0].close()
 	for range 10 { // at first, the members of eu fail; later, they are not tried
 		a := sites[0].exchange(t, "GET /cart?x=1 HTTP/1.1\r\nHost: shop.acme.com\r\n\r\n")
-		location, cookies := harness.Values(a.Fields, "location"), harness.Values(a.Fields, "set-cookie")
-		if string(a.Body) != "GET /t/acme.com/cart?x=1 HTTP/1.1" || location[0] != "/t/acme.com/x" || cookies[0] != "a=b; Path=/y" {
+		location, cookies := append(harness.Values(a.Fields, "location"), harness.Values(a.Fields, "content-location")...), harness.Values(a.Fields, "set-cookie")
+		if string(a.Body) != "GET /t/acme.com/cart?x=1 HTTP/1.1" || fmt.Sprint(location) != "[/t/acme.com/t/acme.com/x /z]" || cookies[0] != "a=b; Path=/y" {
 			t.Fatalf("%d %q, Location %q, cookies %q", a.Status, a.Body, location, cookies)
 		}
 	}
