@@ -50,6 +50,9 @@ func balancers() Kind {
 	forget := Post("/peers/{name}/forget", "take a load balancer off the list, because it is gone for good", func(c *Call, in *struct {
 		Name string `path:"name"`
 	}) (_ *Forgotten, err error) {
+		if !c.Store.Joined() {
+			c.Note("this load balancer lacks a whole copy, so tenants and orders that only the other one had are lost unless it returns")
+		}
 		if c.round, err = c.Store.Forget(c, in.Name, c.UsageUntil(c)); err != nil {
 			return nil, conflict(err)
 		}

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -11,15 +10,6 @@ import (
 	"time"
 
 	"jetway/internal/loop"
-)
-
-// How long a process waits after its start for others that do not answer.
-const (
-	startWait = 2 * time.Second
-	// joinWait is for one that has not joined, while an address is silent without being down.
-	joinWait = 5 * time.Second
-	// resumeWait is how long after the start a copy that breaks gets startWait again, as its source can be restarting.
-	resumeWait = 30 * time.Second
 )
 
 // folderState is the record in which a folder describes itself.
@@ -53,17 +43,6 @@ type joining struct {
 	whyNotJoined string
 
 	fromOthers, fromDatabase firstCopy
-}
-
-// firstCopy is one for which requests wait.
-type firstCopy struct{ seenAt time.Time }
-
-// goesOn reports whether it runs, or has done so a moment ago. age is that of the wait.
-func (c *firstCopy) goesOn(runs bool, age time.Duration) bool {
-	if runs {
-		c.seenAt = time.Now()
-	}
-	return runs || time.Since(c.seenAt) < startWait && age < resumeWait
 }
 
 // begin continues as the load balancer that the folder was, if that is whole.
@@ -213,63 +192,6 @@ func (s *Store) listSelf() (returns bool) {
 	s.listing++
 	s.mergeLocked(s.list, want.record(s.list.nextVersion(s.node)), source{origin: Here})
 	return returns
-}
-
-// decideLocked begins a new installation if that is right, and returns whether requests must wait.
-func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting bool) {
-	var lacking []string
-	listsSelf, isCopying, copyGoesOn, allDown := false, false, false, true
-	self, othersLack := s.opts.Self(), false
-	reached := map[[2]string]bool{{self.Name, self.Site}: true} // by name, because each can have lost earlier folders
-	s.hasPeers, s.copiesPeer = false, false
-	for _, c := range contacts {
-		l := s.linkLocked(c)
-		listsSelf, isCopying = listsSelf || c.IsSelf, isCopying || l.isJoined && c.Path != Process
-		s.hasPeers = s.hasPeers || c.Path == Peer && !c.IsSelf
-		s.copiesPeer = s.copiesPeer || c.Path == Peer && l.isJoined && !l.inStep
-		copyGoesOn = copyGoesOn || c.Path != Process && l.isJoined && !l.inStep
-		switch b, _ := s.Balancer(c.Node); {
-		case c.IsSelf || c.Path == Process:
-		case l.inStep:
-			reached[[2]string{b.Name, b.Site}], othersLack = true, othersLack || l.lacks
-		default:
-			lacking, allDown = append(lacking, cmp.Or(c.Name, c.Address)), allDown && (c.IsDown || c.Path == Site && l.failed)
-		}
-	}
-	for _, b := range listed { // those of other sites are a matter of their peers
-		if b.Site == self.Site && !reached[[2]string{b.Name, b.Site}] && !slices.Contains(lacking, b.Name) && !s.hasOnlyListLocked() {
-			lacking = append(lacking, b.Name)
-		}
-	}
-	s.whyNotJoined, s.reachedAll = strings.Join(lacking, ", "), len(lacking) == 0
-	if s.reachedAll && othersLack {
-		s.whyNotJoined = "its peers have not reached all that they know"
-	}
-	age := time.Since(s.began)
-	copiesDatabase := s.Waiting() && s.remote != nil && !s.hasUsLocked() && s.fromDatabase.goesOn(s.remote.isCopyingLocked(), age)
-	copyGoesOn = s.Waiting() && s.fromOthers.goesOn(copyGoesOn, age) || copiesDatabase
-	awaitsDatabase := copiesDatabase || s.awaitsDatabaseLocked(age)
-	if awaitsDatabase {
-		s.whyNotJoined, isCopying = strings.Join(append(lacking, "the database"), ", "), isCopying || s.isBlank && s.Waiting() || s.remote.isCopyingLocked()
-	}
-	// A list of addresses without our own can be one-sided, so others get the time to call us.
-	hasAll := s.whyNotJoined == "" && (!s.opts.HasOthers || listsSelf || age >= startWait)
-	isVouchedFor := s.hasUsLocked() && s.remote.isFilled && (!s.opts.HasOthers || age >= startWait && !s.copiesPeer)
-	if (hasAll || isVouchedFor) && s.list.Get(s.node).IsOn() {
-		s.caughtUp = true
-		s.joined.Store(true)
-	}
-	switch {
-	case s.caughtUp && s.mayBeBehind && s.whyNotJoined != "":
-		return copyGoesOn || s.Waiting() && age < startWait
-	case s.caughtUp || !s.opts.HasOthers && !awaitsDatabase:
-		return false
-	case copyGoesOn || isCopying && (!s.Joined() || s.Waiting()):
-		return true
-	case s.Joined() || allDown:
-		return s.Waiting() && age < startWait
-	}
-	return s.Waiting() && age < joinWait
 }
 
 // NodeOfFolder returns the load balancer that has last used the folder; empty: none.

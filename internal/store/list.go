@@ -334,6 +334,9 @@ func (s *Store) Stop(ctx context.Context, handOver func(ctx context.Context, hei
 	if heirName == "" && s.leaveToLateDatabase(ctx, handOver) {
 		return DatabaseHeir
 	}
+	if err == nil && slices.ContainsFunc(s.Listed(), func(b Balancer) bool { return b.Node != s.node && b.Site == s.opts.Self().Site }) {
+		err = errors.New("none is connected")
+	}
 	if heirName == "" && err != nil {
 		s.opts.Log.Warn().Err(err).Msg("cannot hand over to a peer; only the folder for state has the usage of this load balancer")
 	}

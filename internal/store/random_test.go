@@ -20,7 +20,7 @@ import (
 type tables struct{ orders, ids *store.Table }
 
 func setUp(p *storetest.Process) {
-	p.Value = tables{p.Store.Table(store.Kind{Name: "order"}), p.Store.Table(store.Kind{Name: "id"})}
+	p.Value = tables{p.Store.Table(store.Kind{Name: "order"}), p.Store.Table(store.Kind{Name: "id", GoesLast: true})}
 }
 
 func of(p *storetest.Process) tables { return p.Value.(tables) }

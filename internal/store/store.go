@@ -28,7 +28,8 @@
 //     balancer has left, but not who has its records.
 //  8. A load balancer joins before it serves (join.go): one that has joined saves its entry, and gives it all
 //     records. So an order either reaches it or names it. Two new ones cannot vouch for each other. But one that reaches
-//     nobody serves after some seconds and reports this, because the last one after a disaster must work.
+//     nobody serves after some seconds and reports this, because the last one after a disaster must work. For the
+//     same reason one with half a copy serves, so tenants come last in a copy (compare.go).
 //  9. One that stops in order, and is in no configuration, leaves by giving everything to an heir that is not leaving
 //     itself. Any other end of an entry means that what only this load balancer knew may be lost.
 //  10. What must be unique is decided (Decide): ask all, write the next number, and ask all again. If the record still
@@ -114,8 +115,8 @@ type Store struct {
 
 	mu       sync.Mutex // guards all below, and changes of the tables
 	tables   map[string]*Table
-	sums     [2][shardCount]uint64 // of what goes to peers, and of what goes to other sites
-	size     int64                 // bytes of all records, as a file has them
+	sums     [2][2]shardSums // of what goes to peers or to other sites, without or with GoesLast
+	size     int64           // bytes of all records, as a file has them
 	unsaved  []*entry
 	pruned   int // length of unsaved when it had only current records
 	saveErr  error

@@ -3,10 +3,8 @@ package store
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -74,6 +72,8 @@ type message struct {
 	Sums               []byte `json:",omitempty"`
 	First, Count, Most int    `json:",omitempty"`
 	Shards             []int  `json:",omitempty"`
+	WithoutLast        bool   `json:",omitempty"` // the kinds with GoesLast are left out
+	SumOfLast          uint64 `json:",omitempty"` // of all their records; only in a reply
 
 	Question *Question `json:",omitempty"`
 	Relay    []string  `json:",omitempty"` // nodes to which the question is to be passed on
@@ -368,81 +368,6 @@ func (s *Store) cursorOf(ctx context.Context, c Contact, l *link) (at cursor, er
 	return at, err
 }
 
-// compare takes the records of all shards that differ, and gives those that the other side lacks. That side may do the
-// same meanwhile, so each begins anywhere.
-func (s *Store) compare(ctx context.Context, c Contact, l *link) (at cursor, err error) {
-	far, first := c.Path == Site, rand.IntN(shardCount)
-	var lacking []byte
-	at.sent = s.newest()
-	for done := 0; done < shardCount || len(lacking) > 0; {
-		m := &message{First: (first + done) % shardCount, Count: shardCount - done, records: append(s.first(far), lacking...)}
-		if m.Sums, m.Most = s.checksums(far); at.run == 0 && s.Waiting() {
-			m.Most = 1 // requests wait for a copy only after its first reply, so that one must be quick
-		}
-		reply, sums, err := s.call(ctx, c, l, m)
-		switch {
-		case err != nil:
-			return cursor{}, err
-		case at.run == 0:
-			at.run, at.got = reply.Run, reply.Newest
-		case at.run != reply.Run:
-			return cursor{}, errors.New("it has restarted")
-		}
-		if done += reply.Count; reply.Count <= 0 && done < shardCount {
-			return cursor{}, errors.New("it has sent an invalid message")
-		}
-		slices.Sort(sums)
-		lacking = s.appendShards(nil, reply.Shards, far, sums)
-		if len(reply.records) >= batchSize {
-			s.Save() // Run reports an error
-		}
-	}
-	return at, nil
-}
-
-// first encodes the records that are on, of the kinds with GoesFirst.
-func (s *Store) first(far bool) (records []byte) {
-	for _, t := range s.allTables() {
-		for shard := 0; shard < shardCount && t.GoesFirst && t.travels(far); shard++ {
-			t.byKey.each(shard, func(e *entry) bool {
-				if !e.Ended {
-					records = e.appendTo(records)
-				}
-				return true
-			})
-		}
-	}
-	return records
-}
-
-// checksums encodes those of all shards, and returns how many shards fill a message.
-func (s *Store) checksums(far bool) (sums []byte, most int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, sum := range s.sums[number(far)] {
-		sums = binary.LittleEndian.AppendUint64(sums, sum)
-	}
-	return sums, int(min(max(2*batchSize*shardCount/(s.size+1), 1), shardCount))
-}
-
-// appendShards encodes the records of shards, except those with these sorted checksums.
-func (s *Store) appendShards(records []byte, shards []int, far bool, except []uint64) []byte {
-	for _, t := range s.allTables() {
-		for _, shard := range shards {
-			if !t.travels(far) || shard < 0 || shard >= shardCount {
-				continue
-			}
-			t.byKey.each(shard, func(e *entry) bool {
-				if _, has := slices.BinarySearch(except, e.sum); !has {
-					records = e.appendTo(records)
-				}
-				return true
-			})
-		}
-	}
-	return records
-}
-
 // Serve answers a Network.Call that has come on this path.
 func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, error) {
 	m, err := decodeMessage(encoded)
@@ -473,18 +398,6 @@ func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, e
 	reply.records, reply.Change, ok = s.changesAfter(m.Change, m.Run, far)
 	reply.Gap = !ok
 	return reply.encode(), nil
-}
-
-func (s *Store) answerComparison(m, reply *message, far bool) {
-	reply.Newest = s.newest()
-	sums, most := s.checksums(far)
-	for len(m.Sums) == len(sums) && reply.Count < min(m.Count, shardCount) && len(reply.Shards) < min(most, m.Most) {
-		shard := int(uint(m.First+reply.Count) % shardCount)
-		if reply.Count++; string(sums[8*shard:][:8]) != string(m.Sums[8*shard:][:8]) {
-			reply.Shards = append(reply.Shards, shard)
-		}
-	}
-	reply.records = s.appendShards(s.first(far), reply.Shards, far, nil)
 }
 
 // syncDue begins an exchange with each contact that lacks changes, or has not been asked for some time.

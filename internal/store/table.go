@@ -20,6 +20,8 @@ type Kind struct {
 	Lifetime time.Duration
 	// GoesFirst sends its few records with each part of a copy, because others make sense only with them.
 	GoesFirst bool
+	// GoesLast holds its records back until a copy has those of all other kinds, because they admit clients whom those can keep out.
+	GoesLast bool
 	// DecidesWithoutEarlier lets Decide pass over load balancers that have no store, because they never decide this.
 	DecidesWithoutEarlier bool
 	// Merge replaces rule 1. Its result must not depend on the order of records, or on repeats.
@@ -280,10 +282,9 @@ func (s *Store) mergeLocked(t *Table, r Record, from source) {
 func (s *Store) countLocked(e *entry, sign int64) {
 	e.table.count.Add(sign)
 	s.size += sign * e.size()
-	shard := e.keyHash() % shardCount
 	for i, far := range []bool{false, true} {
 		if e.table.travels(far) {
-			s.sums[i][shard] ^= e.sum
+			s.sums[i][number(e.table.GoesLast)].count(e, sign)
 		}
 	}
 }

@@ -46,7 +46,7 @@ type Directory struct {
 func New(s *store.Store, numbers *tenant.PlanNumbers) *Directory {
 	d := &Directory{Live: tenant.NewLive(numbers), store: s, rivals: map[claim][]tenant.ID{}, standIns: map[tenant.ID]string{},
 		noted: map[tenant.ID]struct{}{}, deleted: map[tenant.ID]string{}, renamed: map[string]tenant.ID{}, plans: map[string]int{}, domains: map[string]int{}}
-	d.table = s.Table(store.Kind{Name: KindName, Merge: merge, Changed: d.use})
+	d.table = s.Table(store.Kind{Name: KindName, GoesLast: true, Merge: merge, Changed: d.use})
 	d.blocks = s.Table(store.Kind{Name: "id_block", DecidesWithoutEarlier: true, Changed: d.skipBlock})
 	d.gaps = s.Table(store.Kind{Name: "id_gap", GoesFirst: true, Changed: d.skipGap})
 	d.Version = func(id tenant.ID) int64 { return d.table.Get(keyOf(id)).Number }

@@ -70,6 +70,7 @@ func (c connection) call(ctx context.Context, f func(*Database)) error {
 	w := c.world
 	travel := func(f func(*Database)) bool {
 		w.Sleep(10 * time.Millisecond)
+		time.Sleep(time.Duration(w.Distance.Load()))
 		w.Lock()
 		defer w.Unlock()
 		if c.Host.Process != c.Process {
