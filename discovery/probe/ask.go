@@ -60,6 +60,16 @@ func (p *Prober) probeAll(ctx context.Context, j *job, t *balancer.CheckTarget, 
 // a problem on this machine. If sendRequest is set, a check of type tcp also
 // sends a request and waits for a response.
 func (p *Prober) probe(ctx context.Context, j *job, t *balancer.CheckTarget, sendRequest bool) (_ balancer.CheckResult, ran bool) {
+	// OPTIONS * is about the server, not about a resource (RFC 9110, 9.3.7), so it has no side effects. But some servers hang up on it.
+	r, ran := p.probeWith(ctx, j, t, sendRequest, "OPTIONS *")
+	if t.Health.Type == balancer.CheckTCP && r.HungUp && !r.NoResponse {
+		return p.probeWith(ctx, j, t, sendRequest, "HEAD /")
+	}
+	return r, ran
+}
+
+// probeWith takes the method and target for a check that has no request of its own.
+func (p *Prober) probeWith(ctx context.Context, j *job, t *balancer.CheckTarget, sendRequest bool, request string) (_ balancer.CheckResult, ran bool) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, t.Health.Timeout)
 	defer cancel()
@@ -99,7 +109,7 @@ func (p *Prober) probe(ctx context.Context, j *job, t *balancer.CheckTarget, sen
 	case h.Type == balancer.CheckGRPC:
 		r.Detail, err = checkGRPC(conn, t)
 	case sendRequest:
-		r.Detail, err = sendOptionsRequest(conn, t)
+		r.Detail, err = awaitAnyResponse(conn, t, request)
 	case h.Type == balancer.CheckTCP:
 		r.Detail, r.RequestSent = "connected", false
 	}
@@ -298,11 +308,9 @@ func isGoodStatus(status int, good []balancer.StatusRange) bool {
 	return false
 }
 
-// sendOptionsRequest sends a request that any HTTP server can answer. OPTIONS * is
-// about the server, not about a resource (RFC 9110, 9.3.7), so it has no side
-// effects.
-func sendOptionsRequest(conn net.Conn, t *balancer.CheckTarget) (string, error) {
-	_, err := io.WriteString(conn, "OPTIONS * HTTP/1.1\r\nHost: "+t.Endpoint.Address+"\r\nUser-Agent: "+userAgent+"\r\nConnection: close\r\n\r\n")
+// awaitAnyResponse sends a request with this method and target.
+func awaitAnyResponse(conn net.Conn, t *balancer.CheckTarget, request string) (string, error) {
+	_, err := io.WriteString(conn, request+" HTTP/1.1\r\nHost: "+t.Endpoint.Address+"\r\nUser-Agent: "+userAgent+"\r\nConnection: close\r\n\r\n")
 	if err != nil {
 		return "", err
 	}

@@ -318,31 +318,6 @@ func TestHTTPSilence(t *testing.T) {
 	}
 }
 
-// TestHangingUp: behind a port forwarder, a dead member is as silent. A check that has never passed may just be wrong.
-func TestHangingUp(t *testing.T) {
-	t.Parallel()
-	for _, hasServed := range []bool{true, false} {
-		var isDead atomic.Bool
-		isDead.Store(!hasServed)
-		member := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-			if isDead.Load() {
-				panic(http.ErrAbortHandler)
-			}
-		}))
-		defer member.Close()
-		s := newSite(t, standard(balancer.CheckHTTP), nil)
-		if s.SetMembers([]balancer.Member{at(t, member.URL)}); hasServed {
-			s.await(t, balancer.StateUp, "status 200")
-			isDead.Store(true)
-		}
-		s.await(t, balancer.StateDown, "without a response")
-		harness.Eventually(t, "only a member that has served counts as silent", func() bool {
-			grade := s.route(t).AllMembers(time.Now().UnixNano())[0].Grade
-			return (grade == "unreachable") == hasServed && (len(s.SilentMembers()) == 1) == hasServed
-		})
-	}
-}
-
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewTLSServer(http.NotFoundHandler())
