@@ -72,23 +72,30 @@ func (c *Config) losesGuardBelow(old *balancer.ClusterConfig, address string) bo
 	return c.losesGuardAt(old, address)
 }
 
-// losesGuardAt reports whether the requests for a host and path get a cluster that may lack a guard of old. Any other rule can be
-// an exception to one.
+// losesGuardAt reports whether the requests for a host and path get a cluster that may lack a guard of old.
 func (c *Config) losesGuardAt(old *balancer.ClusterConfig, address string) bool {
-	was := c.filters[old.Key]
 	for _, pattern := range patternsFor(address) {
 		hasPattern := func(cl balancer.ClusterConfig) bool {
 			return slices.ContainsFunc(cl.Hosts, func(host string) bool { return strings.EqualFold(host, pattern) })
 		}
-		lacksGuard := func(next balancer.ClusterConfig) bool {
-			is := c.filters[next.Key]
-			return hasPattern(next) && (len(balancer.LostKeys(old, &next, was.Guards(), is.Guards())) > 0 || !reflect.DeepEqual(was.Rules, is.Rules))
-		}
+		lacksGuard := func(next balancer.ClusterConfig) bool { return hasPattern(next) && !c.guardsAlike(old, &next) }
 		if slices.ContainsFunc(c.Clusters, hasPattern) {
 			return !hasPattern(*old) && slices.ContainsFunc(c.Clusters, lacksGuard)
 		}
 	}
 	return false
+}
+
+// guardsAlike reports whether next surely keeps out all whom old does. Any other rule can be an exception to a guard, and the same
+// rule can lead to another sub-domain.
+func (c *Config) guardsAlike(old, next *balancer.ClusterConfig) bool {
+	was, is := c.filters[old.Key], c.filters[next.Key]
+	proofsIn := func(service string) []tenant.Rule {
+		return slices.DeleteFunc(slices.Clone(c.identifyIn(service)), func(r tenant.Rule) bool { return !r.Proves() })
+	}
+	return len(balancer.LostKeys(old, next, was.Guards(), is.Guards())) == 0 && reflect.DeepEqual(was.Rules, is.Rules) &&
+		!slices.ContainsFunc(was.Rules, func(r filter.Rule) bool { return r.Restricted }) &&
+		slices.EqualFunc(proofsIn(old.Service), proofsIn(next.Service), func(a, b tenant.Rule) bool { return reflect.DeepEqual(a, b) })
 }
 
 func hostOfRule(r *filter.Rule) string {

@@ -46,3 +46,23 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, own: {m
 	f("hosts: [acme.a.test, apex.a.test], basic_auth: users.htpasswd", "")
 	f("hosts: [acme.a.test, apex.a.test], rules: [{headers: {Host: acme.a.test.}, respond: 403}]", "own")
 }
+
+// TestRenameBetweenEqualRules: both services have the same settings, but these mean something else.
+func TestRenameBetweenEqualRules(t *testing.T) {
+	f := func(defaults, app, own, want string) {
+		t.Helper()
+		c, err := loadWith(t, `tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: tenants.csv}}
+services: {defaults: {`+defaults+`}, app: {hosts: ["*.a.test"], `+app+"}, own: {hosts: [acme.a.test], "+own+"}}\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.GuardedNames().LostBy("acme", "apex"); got != want {
+			t.Errorf("%s: it loses the guard of %q", own, got)
+		}
+	}
+	const domain = "domains: {%[1]s: {sub_domains: {worker: {}, mgt: {hosts: [%[1]s.test], allow_from: [10.0.0.0/%[2]d]}}}}"
+	f("rules: [{path_prefix: /admin, sub_domain: mgt}]", fmt.Sprintf(domain, "d", 8), fmt.Sprintf(domain, "e", 24), "own")
+	const identify = `members: ["10.0.0.1:80"], identify: [{host: "{tenant}.a.test"}, {jwt: {issuer: "https://id.test", audience: %s, claim: org}}]`
+	f("credential: required", fmt.Sprintf(identify, "all"), fmt.Sprintf(identify, "few"), "own")
+	f("credential: required", fmt.Sprintf(identify, "all"), fmt.Sprintf(identify, "all"), "")
+}

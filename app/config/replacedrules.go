@@ -112,8 +112,12 @@ func conditionsText(m *filter.Match) string {
 
 // settles reports whether a rule for all requests of another one names a key, or responds itself.
 func (all rulesByConditions) settles(other *filter.Rule, key string) bool {
+	isTaken := false // by a narrower rule, so that a wider one does not respond
 	has := func(m *filter.Match) bool {
-		return slices.ContainsFunc(all[conditionsText(m)], func(r *filter.Rule) bool { return ruleMentions(r, key) || r.Filters.Respond != nil })
+		list := all[conditionsText(m)]
+		found := slices.ContainsFunc(list, func(r *filter.Rule) bool { return ruleMentions(r, key) || r.Filters.Respond != nil && !isTaken })
+		isTaken = isTaken || slices.ContainsFunc(list, func(r *filter.Rule) bool { return r.Filters.Redirect == nil })
+		return found
 	}
 	m := &other.Match
 	if has(m) || has(&filter.Match{Path: m.Path, Prefix: m.Prefix, Regex: m.Regex}) {

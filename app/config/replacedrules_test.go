@@ -32,6 +32,8 @@ services:
 	f(admin, "rules: [{path_prefix: /a/admin, methods: [PUT], LOGIN}]", "forward_auth")
 	f("", "rules: ["+admin+"], domains: {d: {sub_domains: {worker: {rules: ["+other+"]}}}}", "forward_auth")
 	f("{path_regex: env, respond: 404}", "rules: ["+other+"]", "respond")
+	f(admin, "rules: [{path_prefix: /a, respond: off}, {path_prefix: /, respond: 404}]", "forward_auth")
+	f(admin, "rules: [{path_prefix: /b, respond: off}, {path_prefix: /, respond: 404}]", "")
 	f(other, "rules: [{path: /b}]", "")
 	f(admin, "cache: true", "")
 	f(admin, "rules: off", "")
