@@ -62,6 +62,15 @@ func (s *storm) rest(r *rand.Rand, most time.Duration) bool {
 	}
 }
 
+func (s *storm) isOver() bool {
+	select {
+	case <-s.over:
+		return true
+	default:
+		return false
+	}
+}
+
 func pick[T any](r *rand.Rand, list []T) T { return list[r.IntN(len(list))] }
 
 func (s *storm) play(faults int) {
@@ -264,12 +273,14 @@ func (s *storm) watch(r *rand.Rand, b *balancer) {
 func (s *storm) cutOver(r *rand.Rand, tenant string) {
 	at := "a"
 	insist := func(path, begin string) {
-		for try := 0; ; try++ {
+		for try, sitesDiffer := 0, false; ; try++ {
 			b := pick(r, s.all)
-			if strings.HasSuffix(path, "resume") && try > 20 { // a lost one was a witness
+			if strings.HasSuffix(path, "resume") && (sitesDiffer || try > 20) { // or a lost one was a witness
 				path += "?force=1"
 			}
+			isOver := s.isOver()
 			result := b.post("/tenants/" + tenant + path)
+			sitesDiffer = isOver && strings.Contains(result.text, "because for *.rel.test") // by a release that nobody will end
 			if s.say("%s %s%s: %d %s", b.name, tenant, path, result.status, brief(result)); result.isConfirmed() {
 				return
 			}
