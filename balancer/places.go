@@ -351,8 +351,8 @@ func (c *Cluster) UpdateQueue(now int64) {
 			available = append(available, &u.places)
 		}
 	}
-	if len(available) == 0 {
-		available = backups
+	if len(available) == 0 || c.State.backups.currentShare() > 0 {
+		available = append(available, backups...)
 	} else {
 		others = append(others, backups...)
 	}

@@ -250,6 +250,23 @@ func TestWaitingForFailedMember(t *testing.T) {
 	f(1, false, false, false)
 }
 
+func TestWaitingBesideBackup(t *testing.T) {
+	for _, share := range []float64{0, 1} {
+		cfg, list := example(t), workers(2)
+		cfg.Clusters[0].MemberCapacity, list[1].Backup = 5, true
+		r := newRouter(t, cfg, list...)
+		shareOf(t, r, "t3", 1)
+		e := view(t, r, "as.test").Endpoints()[0]
+		fill(t, r, "t2", e)
+		d, result := shareOf(t, r, "t2", 1), fair.Result(-1)
+		d.AwaitPlace(e, true, 1, r.now(), func(is fair.Result) { result = is })
+		d.Cluster.State.backups.update(r.now(), share, 0)
+		if d.Cluster.UpdateQueue(r.now() + int64(time.Second)); (result == fair.Moved) != (share > 0) {
+			t.Errorf("with the share %v, the result is %d", share, result)
+		}
+	}
+}
+
 func TestSessionWaitsOnlyWhileItsMemberKeepsIt(t *testing.T) {
 	r := newRouter(t, example(t), workers(2)...)
 	v, at := view(t, r, "as.test"), r.now()
