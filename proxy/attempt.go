@@ -421,6 +421,7 @@ func (a *attempt) readHead(by *time.Time) fault {
 			return overloaded
 		}
 		if n > 0 {
+			a.mc.lastHadNoBody = false // nothing has come before these headers
 			parser.Mistakes(a.countMistake)
 			a.takeAmounts()
 			a.input.Take(n)

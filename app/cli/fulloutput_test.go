@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 )
@@ -58,4 +59,18 @@ func TestVerdictOnFullDisk(t *testing.T) {
 	defer api.Close()
 	f("maintenance", "on", "shop", "--admin", api.URL)
 	f("check", "-c", writeConf(t, goodConf))
+}
+
+func TestAllMembersChangeWithoutOutput(t *testing.T) {
+	var drained atomic.Int64
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/drain") {
+			drained.Add(1)
+		}
+		io.WriteString(w, `{"members": []}`)
+	}))
+	defer api.Close()
+	if code := execute([]string{"drain", "a", "b", "c", "-o", "json", "--admin", api.URL}, fullDisk{}, io.Discard); code != exitFailure || drained.Load() != 3 {
+		t.Errorf("exit code %d after %d members", code, drained.Load())
+	}
 }

@@ -21,8 +21,9 @@ func keygenPeerCommand() *cobra.Command {
 bytes in base64. All of them need the same standby.key_file. A load balancer
 with this key can join the installation, so keep the file secret.
 
-To rotate the key, restart all load balancers after each step: add the new key
-below the old one, then move it to the first line, then remove the old key.
+To rotate the key, run "jetway upgrade" everywhere after each step, as a reload
+is not enough: add the new key below the old one, then move it to the first
+line, then remove the old key.
 Sessions can depend on it, so wait 1.25 times affinity.timeout before that.`, `  jetway keygen peer --out peer.key`)
 }
 

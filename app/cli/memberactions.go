@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"jetway/app/daemon"
 	"jetway/app/order"
 	"jetway/balancer"
+	"jetway/internal/command"
 )
 
 // escapePathSegment converts a name into one segment of a URL path.
@@ -53,19 +55,22 @@ func memberActionCommand(c *cobra.Command, verb string, members func(args []stri
 			q.Set("dry_run", "1")
 		}
 		var domains []string
+		var notPrinted error
 		kind, ids := "members", members(args)
 		if zone, _ := c.Flags().GetString("zone"); zone != "" {
 			kind, ids = "zones", []string{zone}
 		}
+		command.SurviveClosedPipes()
 		for _, id := range ids {
 			var v order.MembersResponse
 			err := cl.callAndPrint(c, output, http.MethodPost, withQuery("/api/v1/"+kind+"/"+escapePathSegment(id)+"/"+verb, q), &v, func() error {
 				printChange(c.OutOrStdout(), &v)
 				return nil
 			})
-			if err != nil {
+			if err != nil && v.Members == nil { // else only the output has failed
 				return err
 			}
+			notPrinted = cmp.Or(notPrinted, err)
 			for _, m := range v.Members {
 				domains = append(domains, m.Domain)
 			}
@@ -73,7 +78,7 @@ func memberActionCommand(c *cobra.Command, verb string, members func(args []stri
 		if output != outputJSON && !dry && len(domains) > 0 {
 			cl.warnIfEmpty(c, domains)
 		}
-		return nil
+		return notPrinted
 	}
 	return c
 }

@@ -18,7 +18,8 @@ func reloadCommand() *cobra.Command {
 If the configuration has a mistake, Jetway changes nothing and keeps using the
 previous one; the command shows the problems.
 
-With --dry-run, the running Jetway only checks the configuration.`,
+With --dry-run, the running Jetway only checks the configuration. To test a new
+log file, it creates it.`,
 		Example: "  jetway reload --dry-run && jetway reload",
 		Args:    noArguments,
 	}

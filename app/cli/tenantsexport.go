@@ -38,7 +38,8 @@ func tenantsExport() *cobra.Command {
 settings. The hashes of their API keys go to api-keys.csv in the same folder.
 "jetway tenants import" reads both into a store. Jetway need not run for this.
 It never replaces a file that is in use as the directory. Give each export its
-own folder: one that is killed can leave new tenants beside old keys.`,
+own folder: one that is killed can leave new tenants beside old keys. New files
+get the mode 0640, whatever the umask is.`,
 		Example: "  jetway tenants export tenants.csv"}
 	cl := clientFlags(c)
 	c.Args = func(_ *cobra.Command, args []string) error {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"jetway/app/config"
 	"jetway/app/daemon"
 	"jetway/app/order"
+	"jetway/internal/command"
 	"jetway/internal/compat"
 	"jetway/internal/files"
 	"jetway/internal/text"
@@ -109,7 +111,7 @@ func editableTenants(file string) (*config.Tenants, error) {
 	case !config.IsTable(path):
 		return nil, fmt.Errorf("cannot edit tenants file %q: this command edits only .csv files; change it with an editor", path)
 	}
-	return &cfg.Tenants, nil
+	return &cfg.Tenants, cmp.Or(cfg.CheckSamePath(cfg.Tenants.Directory.TenantsFile), cfg.CheckSamePath(cfg.Tenants.Directory.KeysFile))
 }
 
 // loadTenantsFile reads a tenants file and prints its warnings.
@@ -131,6 +133,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 	configFlag(c, &file)
 	c.Args = args
 	c.RunE = func(c *cobra.Command, args []string) error {
+		command.SurviveClosedPipes()
 		t, err := editableTenants(file)
 		if err != nil {
 			return err
@@ -302,7 +305,7 @@ func tenantsAdd() *cobra.Command {
 	var plan string
 	var hosts []string
 	var inactive bool
-	c := &cobra.Command{Use: "add NAME", Short: "Add a tenant", Long: "Adds a tenant and prints its id: the next free one, unless one is given. With peers\nor sites, it is one that no other load balancer gives out.\n\nA name whose line an editor has removed can get its id back. An id is remembered\nonly once Jetway has loaded the file.",
+	c := &cobra.Command{Use: "add NAME", Short: "Add a tenant", Long: "Adds a tenant and prints its id: the next free one, unless one is given. With peers\nor sites, it is one that no other load balancer gives out.\n\nA name whose line an editor has removed can get its id back. An id is remembered\nonly once Jetway has loaded the file. A script that holds the file open must\nopen it again after this command, which replaces it.",
 		Example: "  jetway tenants add acme.com\n  jetway tenants add acme.com --id 42 --plan gold --hosts www.acme.com=shop.example.com"}
 	c.Flags().Int64Var(&id, "id", 0, "`number` of the tenant")
 	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")

@@ -47,7 +47,7 @@ func keysFileOf(file string) (*config.Tenants, error) {
 	case err != nil:
 		return nil, err
 	case cfg.Tenants.Directory.KeysFile != "":
-		return &cfg.Tenants, nil
+		return &cfg.Tenants, cfg.CheckSamePath(cfg.Tenants.Directory.KeysFile)
 	case cfg.Tenants.Directory.SQL != nil || cfg.Tenants.Directory.HTTP != nil:
 		return nil, fmt.Errorf("%s has no keys file; store the SHA-256 of each key in your directory, or set tenants.directory.keys_file", file)
 	}
@@ -266,6 +266,7 @@ needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
 	locate := c.PreRunE
 	c.PreRunE = nil // the file can be changed without a running Jetway
 	c.RunE = func(c *cobra.Command, args []string) error {
+		command.SurviveClosedPipes()
 		id := strings.ToLower(args[0])
 		if id == "-" {
 			key, err := io.ReadAll(io.LimitReader(c.InOrStdin(), 64<<10))
@@ -275,7 +276,9 @@ needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
 			if len(strings.Fields(string(key))) != 1 {
 				return cmp.Or(err, errors.New("standard input does not have exactly one key"))
 			}
-			key = bytes.TrimSpace(key)
+			if key = bytes.TrimSpace(key); bytes.HasPrefix(key, []byte(order.TokenPrefix)) {
+				return errors.New(`this is a token of the admin API; "jetway tokens revoke NAME" ends it`)
+			}
 			if own := regexp.MustCompile(`jw_[A-Z2-7]{40}`).Find(key); own != nil && len(own) != len(key) {
 				return errors.New("standard input has other characters around the key, such as quotes; expected only the key")
 			}

@@ -64,7 +64,7 @@ func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*Me
 			find = c.Router.FindForEnd
 		}
 		if hit, err = find(id); err != nil {
-			if r.Key = id; r.Ended && t.Get(id).IsOn() { // of a member that has gone
+			if r.Key = keyOfAbsent(t, id); r.Ended && r.Key != "" && errors.Is(err, balancer.ErrUnknownMember) {
 				return []store.Record{r}, nil
 			}
 			return nil, err
@@ -94,6 +94,21 @@ func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*Me
 		c.Note(id + " is not there now; the order for it has ended")
 	}
 	return v, nil
+}
+
+// keyOfAbsent returns that of the order for a member that has gone; empty: there is none, or the ID has one in several domains.
+func keyOfAbsent(t *store.Table, id string) string {
+	if t.Get(id).IsOn() {
+		return id
+	}
+	found := slices.DeleteFunc(inEffect(t), func(r store.Record) bool {
+		_, member, _ := strings.Cut(r.Key, "/")
+		return member != id || strings.HasPrefix(r.Key, balancer.ZoneID("")) || strings.HasPrefix(r.Key, balancer.SiteDomain)
+	})
+	if len(found) != 1 {
+		return ""
+	}
+	return found[0].Key
 }
 
 // logPeerChange says that an order for a member has come from a peer.

@@ -242,3 +242,22 @@ func TestWarningOfDrainedZone(t *testing.T) {
 		t.Error(list)
 	}
 }
+
+func TestUndrainMemberThatHasGone(t *testing.T) {
+	e, kind := withStoredTenants(t, &batches{}), drains()
+	e.Add(kind)
+	for _, key := range []string{"web/w1", "web/w2", "api/w2", balancer.ZoneID("w3")} {
+		e.Table(Drains).Take(store.Here, store.Record{Key: key, Version: store.Version{Number: 1}})
+	}
+	f := func(id string, ends bool, left int) {
+		t.Helper()
+		_, err := kind.Ops[2].Run(&Call{Context: t.Context(), Env: e, Param: func(p Param) string { return map[string]string{"member": id}[p.Name] }})
+		if n := len(inEffect(e.Table(Drains))); (err == nil) != ends || n != left {
+			t.Errorf("%s: %v, and %d drains are left", id, err, n)
+		}
+	}
+	f("w3", false, 4)
+	f("w2", false, 4)
+	f("w1", true, 3)
+	f("api/w2", true, 2)
+}

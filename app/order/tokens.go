@@ -390,7 +390,7 @@ hash, so nothing can show it again. It allows:
 				return lines
 			}},
 		{Below: "tokens", Use: "revoke NAME", Op: revoke, Args: []string{"name"}, Short: "End a token for good",
-			Long:    "Ends a token on all load balancers, at all sites, with its logins to the dashboard\nand its streams of events. Tokens that were made with it stay.",
+			Long:    "Ends a token on all load balancers, at all sites, with its logins to the dashboard\nand its streams of events. Tokens that were made with it stay, and so does one\nwith the same name in admin.token_file.",
 			Example: "  jetway tokens revoke signup",
 			Print: func(r Response) []string {
 				if all := r.(*TokenList).Tokens; len(all) > 0 {

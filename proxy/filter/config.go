@@ -41,10 +41,10 @@ type Config struct {
 	// HTML that browsers get for errors, see [pages](routing.md#error-pages); a single value stands for file
 	Pages *Pages `key:"pages" short:"file" also:"no host"`
 	// how long browsers must use only HTTPS for these hosts, such as 1y; Jetway sends Strict-Transport-Security over
-	// HTTPS, unless the member has sent its own, or no service has the path; 0s: not sent
+	// HTTPS, unless the member has sent its own, or Jetway refuses the request before it knows the service; 0s: not sent
 	HSTS HSTS `key:"hsts" is:"age"`
 	// `NAME: value`, set in all responses (in Jetway's errors, only `Strict-Transport-Security`), in place of the headers with these names; `""` only removes
-	// them; no placeholders, and not in 103; the cache still adds `Cache-Status` to a miss
+	// them; no placeholders, and not in 103; the cache still adds `Cache-Status` to a miss; only its hits get a `Date` that a member has left out
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also
 	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,
