@@ -19,7 +19,7 @@ func (r *Router) OrdersLostBy(next Config) ([]string, error) {
 	r.mu.Lock()
 	old, releases := r.cfg, r.releases
 	r.mu.Unlock()
-	successors := Successors(old.Clusters, next.Clusters)
+	successors := Successors(&old, &next)
 	if len(successors) == 0 {
 		return nil, nil
 	}
@@ -36,7 +36,7 @@ func (r *Router) OrdersLostBy(next Config) ([]string, error) {
 	after.setReleases(releases)
 	after.moves = &r.moves
 
-	lost, all := map[string]bool{}, change{before, after, old.Members, next.Members}.renamings(partsOf(old.Clusters), successors)
+	lost, all := map[string]bool{}, change{before, after, old.Members, next.Members}.renamings(partsOf(&old), partsOf(&next), successors)
 	for _, n := range all {
 		if on := r.maintenance.Load(); on != nil && (*on)[n.old.Service] != nil && (*on)[n.next.Service] == nil {
 			lost[fmt.Sprintf(`service %s is in maintenance: run "jetway maintenance off %[1]s"`, n.old.Service)] = true
@@ -78,24 +78,34 @@ type change struct {
 type renaming struct {
 	change
 	old, next *Host
-	isPart    bool   // next takes only some requests of old
+	isPart    bool   // the pattern of one has only some requests of the other
 	only      string // the tenant that these are of; empty: any
 }
 
-func (c change) renamings(parts configParts, successors map[string][]string) (list []renaming) {
+func (c change) renamings(was, is configParts, successors map[string][]string) (list []renaming) {
 	before, after := c.before, c.after
+	addPart := func(old, next *Host, narrower string) {
+		if old == nil || next == nil || old.Service == next.Service || !slices.Contains(successors[old.Service], next.Service) {
+			return
+		}
+		var f tenant.Found
+		if name, _, _ := strings.Cut(narrower, "/"); !strings.HasPrefix(name, "*") {
+			before.tenants.Resolve(&f, old.identify, &tenant.Request{Host: []byte(name), Path: []byte("/"), Now: time.Now().UnixNano()})
+		}
+		if f.Outcome == tenant.None {
+			list = append(list, renaming{c, old, next, true, ""})
+		} else if f.Outcome != tenant.Unknown && len(f.Name()) > 0 {
+			list = append(list, renaming{c, old, next, true, string(f.Name())})
+		}
+	}
 	for _, next := range after.hosts {
-		wider := parts.widerThan(next.Pattern)
-		if old := before.hosts[strings.TrimPrefix(wider, "*")]; wider != "" && old.Service != next.Service && slices.Contains(successors[old.Service], next.Service) {
-			var f tenant.Found
-			if name, _, _ := strings.Cut(next.Pattern, "/"); !strings.HasPrefix(name, "*") {
-				before.tenants.Resolve(&f, old.identify, &tenant.Request{Host: []byte(name), Path: []byte("/"), Now: time.Now().UnixNano()})
-			}
-			if f.Outcome == tenant.None {
-				list = append(list, renaming{c, old, next, true, ""})
-			} else if f.Outcome != tenant.Unknown && len(f.Name()) > 0 {
-				list = append(list, renaming{c, old, next, true, string(f.Name())})
-			}
+		if wider := was.widerThan(next.Pattern); wider != "" {
+			addPart(before.hosts[strings.TrimPrefix(wider, "*")], next, next.Pattern)
+		}
+	}
+	for _, old := range before.hosts {
+		if wider := is.widerThan(old.Pattern); wider != "" {
+			addPart(old, after.hosts[strings.TrimPrefix(wider, "*")], old.Pattern)
 		}
 	}
 	for key, old := range before.hosts {
@@ -138,7 +148,7 @@ func (n renaming) lostPlace(was, is *tenant.Found) string {
 	switch now := n.domainAfter(domain); {
 	case next.Cluster != nil && next.Cluster.Config.Key.Domain == now:
 		return ""
-	case next.Cluster != nil && p.By == ByMove && n.was[domain] != "" && n.was[domain] == n.is[next.Cluster.Config.Key.Domain]: // the same members
+	case next.Cluster != nil && (p.By == ByMove || n.isPart) && n.was[domain] != "" && n.was[domain] == n.is[next.Cluster.Config.Key.Domain]: // the same members
 		return ""
 	case !n.isPart && n.old.Pattern != n.next.Pattern && n.next.byDomain[now] == nil && n.after.places.domains[now]: // the domain is for other hosts
 		return ""

@@ -9,11 +9,11 @@ import (
 
 // Successors returns the services of old whose orders next can end, each with the services that must then do the same for a tenant:
 //   - A service is gone, and another one has one of its host patterns, or a new one has one of its domains.
-//   - Its name stays, and another service has one of its patterns, with one of its domains or because it has kept none.
-//   - Another service with one of its domains has a new pattern, which takes some of its requests.
+//   - Its name stays, and another service has one of its patterns, on its servers or because it has kept none.
+//   - Another service on its servers has a new pattern, which takes some of its requests, or a wider one in place of one that is gone.
 //   - It has followed the orders of a service that is gone, because they shared members. It is then its own successor.
 //   - So it is if one of its patterns loses a domain.
-func Successors(old, next []ClusterConfig) map[string][]string {
+func Successors(old, next *Config) map[string][]string {
 	before, after := partsOf(old), partsOf(next)
 	all := map[string][]string{}
 	add := func(service, successor string) {
@@ -27,7 +27,12 @@ func Successors(old, next []ClusterConfig) map[string][]string {
 		hasOtherJob := isGone || !overlap(was.hosts, now.hosts)
 		for pattern := range was.hosts {
 			for _, other := range after.byHost[pattern] {
-				if other != name && (hasOtherJob || !now.hosts[pattern] && overlap(was.pools, after.services[other].pools)) {
+				if other != name && (hasOtherJob || !now.hosts[pattern] && was.sharesServers(after.services[other])) {
+					add(name, other)
+				}
+			}
+			for _, other := range after.byHost[after.widerThan(pattern)] {
+				if other != name && was.sharesServers(after.services[other]) {
 					add(name, other)
 				}
 			}
@@ -51,7 +56,7 @@ func Successors(old, next []ClusterConfig) map[string][]string {
 	for pattern, services := range after.byHost {
 		for _, name := range before.byHost[before.widerThan(pattern)] {
 			for _, other := range services {
-				if other != name && overlap(before.services[name].pools, after.services[other].pools) {
+				if other != name && before.services[name].sharesServers(after.services[other]) {
 					add(name, other)
 				}
 			}
@@ -65,6 +70,11 @@ type serviceParts struct {
 	hosts   map[string]bool
 	pools   map[ClusterID]bool
 	domains map[[2]string]bool // patterns and their domains
+	members map[string]bool    // see Config.Members
+}
+
+func (s *serviceParts) sharesServers(other *serviceParts) bool {
+	return overlap(s.pools, other.pools) || overlap(s.members, other.members)
 }
 
 func (s *serviceParts) losesDomain(now *serviceParts) bool {
@@ -103,13 +113,13 @@ func (all configParts) widerThan(pattern string) string {
 	}
 }
 
-func partsOf(clusters []ClusterConfig) configParts {
+func partsOf(cfg *Config) configParts {
 	all := configParts{map[string]*serviceParts{}, map[string][]string{}, map[ClusterID][]string{}}
-	for i := range clusters {
-		c := &clusters[i]
+	for i := range cfg.Clusters {
+		c := &cfg.Clusters[i]
 		s := all.services[c.Service]
 		if s == nil {
-			s = &serviceParts{map[string]bool{}, map[ClusterID]bool{}, map[[2]string]bool{}}
+			s = &serviceParts{map[string]bool{}, map[ClusterID]bool{}, map[[2]string]bool{}, map[string]bool{}}
 			all.services[c.Service] = s
 		}
 		for _, pattern := range c.Hosts {
@@ -119,6 +129,9 @@ func partsOf(clusters []ClusterConfig) configParts {
 			if !s.hosts[pattern] {
 				s.hosts[pattern], all.byHost[pattern] = true, append(all.byHost[pattern], c.Service)
 			}
+		}
+		for sum := range strings.FieldsSeq(cfg.Members[c.Key.Domain]) {
+			s.members[sum] = true
 		}
 		if pool := c.Key.Pool(); c.HasDomain() {
 			s.pools[pool], all.byPool[pool] = true, append(all.byPool[pool], c.Service)

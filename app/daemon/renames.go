@@ -38,7 +38,10 @@ func checkRenamesSince(next *config.Config) (last *config.Config, err error) {
 	if err != nil {
 		return nil, nil
 	}
-	if !mayOpenTenants(last, next) && len(balancer.Successors(last.Clusters, next.Clusters)) == 0 {
+	routesOf := func(c *config.Config) *balancer.Config {
+		return &balancer.Config{Clusters: c.Clusters, Members: c.MemberChecksums()}
+	}
+	if !mayOpenTenants(last, next) && len(balancer.Successors(routesOf(last), routesOf(next))) == 0 {
 		return nil, nil
 	}
 	return last, tryChangeOffline(last, next, func(t *tenantComponent, c *change) error {

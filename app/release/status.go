@@ -140,13 +140,17 @@ func (k *Keeper) replacedNotes(r *Record) (notes []string) {
 	for _, named := range slices.Sorted(maps.Keys(r.Replaced)) {
 		serving := r.Replaced[named]
 		_, hasTenants := k.inConfiguration(r, named)
+		behind := slices.DeleteFunc(k.hostsWithTenants(r, named), func(h *balancer.Host) bool { return h.ClusterIn(serving) != nil })
+		ofOther := slices.IndexFunc(behind, func(h *balancer.Host) bool { return h.Service != r.Service })
 		switch doubt := k.doubt(resultOf(r, named)); {
 		case k.isFollowed(r, named, serving) || !hasTenants && !k.isInDirectory(named):
 		case r.State == balancer.Running && r.From == serving && r.To == named:
 			notes = append(notes, fmt.Sprintf(`the tenants of %s go back to %s; at 100%%, run "jetway release finish %s" before you remove %[1]s`, serving, named, r.Service))
 		case doubt != "":
 			notes = append(notes, fmt.Sprintf("the tenants of %s get members of %s that were not released; %s", named, doubt, howToEnd(resultOf(r, named))))
-		case slices.ContainsFunc(k.hostsWithTenants(r, named), func(h *balancer.Host) bool { return h.ClusterIn(serving) == nil }) || k.isInDirectory(named):
+		case ofOther >= 0:
+			notes = append(notes, fmt.Sprintf("%s serves in place of %s only because of a release; move its members to %[2]s and remove %[1]s, if they can also serve %[3]s; else make them the only ones of their hosts", serving, named, behind[ofOther].Pattern))
+		case len(behind) > 0 || k.isInDirectory(named):
 			notes = append(notes, fmt.Sprintf(`%s serves in place of %s only because of a release; move its members to %[2]s and remove %[1]s`, serving, named))
 		default:
 			notes = append(notes, fmt.Sprintf(`%s serves in place of %s only because of a release; move its members to %[2]s and remove it, or give it the tenants in the configuration and remove %[2]s`, serving, named))

@@ -111,6 +111,24 @@ func TestOtherChangesEndNoOrder(t *testing.T) {
 	s.want("api.test", "cell")
 }
 
+// TestPathsKeepCutover: a path gets a service on the same servers, or goes back to the wider one.
+func TestPathsKeepCutover(t *testing.T) {
+	harness.Thorough(t)
+	s := startChangingServices(t)
+	const refusal = "a cutover has put tenant acme in domain "
+	s.order("tenants/acme/cutover?to=cell&id=cutover-1", `"cell"`)
+	s.order("tenants/acme/cutover/finish?id=cutover-1", `"acme"`)
+	s.refuses(t, "$WEB, api: {hosts: web.test/api, members: $web}", refusal+"cell")
+	for _, harmless := range []string{"members: $own", "domains: [web]", "members: $web, domains: {same: {members: $cell, tenants: [acme]}}"} {
+		s.reload("$WEB, api: {hosts: web.test/api, " + harmless + "}")
+		s.reload("$WEB")
+	}
+	s.reload("$WEB, api: {hosts: web.test/api, domains: {web: {}, cell: {}, new: {members: $own, tenant_range: none}}}")
+	s.order("tenants/acme/cutover?to=new&service=api&force=1&id=cutover-2", `"new"`)
+	s.order("tenants/acme/cutover/finish?id=cutover-2", `"acme"`)
+	s.refuses(t, "$WEB", refusal+"new")
+}
+
 // TestDomainsKeepOrders: a service that keeps its name can still lose an order with a domain, or with some of its requests.
 func TestDomainsKeepOrders(t *testing.T) {
 	harness.Thorough(t)
