@@ -160,6 +160,8 @@ func (p Param) read(c *Call, field reflect.Value) error {
 		return decodeField(raw, field, p.Name)
 	case p.InBody:
 		return nil
+	case p.Name == "If-Match" && c.Param(p) == "" && c.Has != nil && c.Has(p):
+		return badField(p.Name, "is empty; expected an ETag")
 	case p.Clears && p.Type.Kind() != reflect.Bool && c.Param(p) == "" && c.Has != nil && c.Has(p):
 		field.Set(reflect.New(p.Type))
 		return nil

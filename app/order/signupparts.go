@@ -1,6 +1,7 @@
 package order
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -149,7 +150,7 @@ func parseKey(k APIKey) (tenant.Key, error) {
 	case len(k.Created) > keyNameMax || sheet.Harmless(k.Created) != k.Created:
 		return tenant.Key{}, badField("created", "is not a day")
 	}
-	return tenant.Key{Hash: hash, Name: k.Name, Created: k.Created}, nil
+	return tenant.Key{Hash: hash, Name: strings.TrimSpace(k.Name), Created: k.Created}, nil
 }
 
 func addKey(c *Call, in *struct {
@@ -178,7 +179,7 @@ func addKey(c *Call, in *struct {
 		c.Status = http.StatusCreated
 		for _, old := range t.Keys() {
 			if old.Hash == k.Hash {
-				c.Status, k.Created = http.StatusOK, old.Created
+				c.Status, k.Created, k.Name = http.StatusOK, old.Created, cmp.Or(k.Name, old.Name)
 			} else if isRevoked(old.Hash) {
 				t.RemoveKey(old.Hash)
 			}
@@ -189,7 +190,7 @@ func addKey(c *Call, in *struct {
 	if err != nil {
 		return nil, err
 	}
-	v.Tenant, v.Hash, v.Created = t.Name, k.Hash.String(), k.Created
+	v.Tenant, v.Hash, v.Created, v.Name = t.Name, k.Hash.String(), k.Created, k.Name
 	c.Audit().Str("tenant", t.Name).Int64("tenant_id", int64(t.ID)).Stringer("sha256", k.Hash).Msg("operator gave a tenant an API key")
 	return v, nil
 }

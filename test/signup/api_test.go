@@ -173,6 +173,15 @@ func TestRefusalsAndRepeats(t *testing.T) {
 		t.Errorf("the tenants have changed from %s to %s", before, after)
 	}
 
+	if r := b.call("DELETE", "/tenants/acme", "", "If-Match", ""); r.status != 422 {
+		t.Errorf("with an empty If-Match: %d %s", r.status, r.text)
+	}
+	hash := strings.Repeat("2", 64)
+	b.must(t, "POST", "/tenants/acme/keys", `{"name": " till ", "sha256": "`+hash+`"}`)
+	if r := b.must(t, "POST", "/tenants/acme/keys?sha256="+hash, ""); r.Name != "till" {
+		t.Errorf("a repeat has changed the name of a key: %s", r.text)
+	}
+
 	b.must(t, "PATCH", "/tenants/acme", `{"plan": ""}`)
 	req, _ := http.NewRequest("GET", "http://"+b.Admin+"/api/v1/events", nil)
 	if status, events := exchange(b.client, req); status != 200 || strings.Contains(events, "acme") {
