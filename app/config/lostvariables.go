@@ -86,15 +86,12 @@ func (d *decoder) warnOfIgnoredVariables() {
 	}
 }
 
-// savedVariables is the file in the folder for state that names the variables with a value, one on each line.
+// savedVariables is the file in the folder for state that names the variables from the file "environment", one on each line.
 // It has no values, because they can be secrets.
 const savedVariables = "last-variables"
 
-// What stands before a saved name whose value the process was started with.
-const (
-	passedOn  = "$" // from the file "environment", as systemd does it
-	notInFile = "!"
-)
+// passedOn stands before a saved name whose value the process was started with, as systemd does it.
+const passedOn = "$"
 
 // savedVariablesIn returns the lines of savedVariables in a folder for state.
 func savedVariablesIn(stateDir string) []string {
@@ -115,8 +112,6 @@ func (c *Config) saveVariables() error {
 			lines = append(lines, name)
 		case isOnlyForRoot || inFile[name] != "" || slices.Contains(before, passedOn+name):
 			lines = append(lines, passedOn+name)
-		default:
-			lines = append(lines, notInFile+name)
 		}
 	}
 	path := filepath.Join(c.StateDir, savedVariables)
@@ -125,20 +120,6 @@ func (c *Config) saveVariables() error {
 		return nil
 	}
 	return files.ReplaceText(path, 0o600, time.Time{}, strings.Join(lines, "\n")+"\n")
-}
-
-// CheckSamePath returns an error if the path of a file has the default of a variable for which the last process had a value. So it is
-// for a command under cron.
-func (c *Config) CheckSamePath(path string) error {
-	for _, line := range savedVariablesIn(c.StateDir) {
-		name := strings.TrimLeft(line, passedOn+notInFile)
-		for is, written := range c.environment.written {
-			if strings.HasSuffix(is.key, "file") && filepath.Base(is.value) == filepath.Base(path) && path != "" && strings.Contains(written, "${"+name+":-") && !c.environment.hasValue(name) {
-				return fmt.Errorf("%q may not be the file in use, because Jetway had a value for %s; set that for this command too", path, name)
-			}
-		}
-	}
-	return nil
 }
 
 // PossibleStateDirs returns the folders for state that the last process may have used. If the name of the load balancer is

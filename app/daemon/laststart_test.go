@@ -256,28 +256,6 @@ func TestStartKeepsName(t *testing.T) {
 	f("", false, "lb2/last-variables") // although lb1 has a record now
 }
 
-// TestCommandWithoutVariable: under cron, the default of a variable would lead to a file that is not in use.
-func TestCommandWithoutVariable(t *testing.T) {
-	t.Setenv("STATE_DIRECTORY", t.TempDir())
-	t.Setenv("TEST_FILE", "own.csv")
-	r := newReloadFixture(t)
-	r.write("own.csv", "name,id\n")
-	r.write("lb.conf", `{services: {a: {hosts: [a.test], members: ["10.0.0.1:80"]}}, tenants: {identify: [{query: t}], directory: {file: "${TEST_FILE:-tenants.csv}"}}}`)
-	cfg, err := config.Load(r.path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.current.Store(cfg)
-	r.save(false)
-	for _, value := range []string{"own.csv", ""} {
-		t.Setenv("TEST_FILE", value)
-		c, _ := config.Outline(r.path)
-		if err := c.CheckSamePath(c.Tenants.Directory.TenantsFile); (err != nil) != (value == "") {
-			t.Errorf("with %q: %v", value, err)
-		}
-	}
-}
-
 // TestCopyAfterFullDisk: without the copy, a start would accept a file that ends orders, and fail with an invalid one.
 func TestCopyAfterFullDisk(t *testing.T) {
 	f := func(stopping, isUpgrading bool) {

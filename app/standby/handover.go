@@ -135,17 +135,20 @@ func (a *Address) moveClients(ctx context.Context, m clientMove) (r HandoverResu
 // dialled, and a busy peer is cold for a few seconds if changes reach it late.
 func (a *Address) awaitPeers(ctx context.Context, limit time.Duration) {
 	start := time.Now()
-	soonWarm := func(v PeerView) bool {
-		if v.Connected && v.Ready && !v.Draining {
-			return !v.Warm
-		}
-		return start.Sub(v.Since) < reconnectTimeout && time.Since(start) < reconnectTimeout
-	}
+	soonWarm := func(v PeerView) bool { return v.isCatchingUp(start) }
 	for time.Since(start) < limit && a.checkPeers() != nil && slices.ContainsFunc(a.mesh.Peers(), soonWarm) {
 		if !pause(ctx, 20*time.Millisecond) {
 			return
 		}
 	}
+}
+
+// isCatchingUp reports whether a wait that began at start should go on. After a short partition, a peer is warm, but behind.
+func (v *PeerView) isCatchingUp(start time.Time) bool {
+	if v.Connected && v.Ready && !v.Draining {
+		return !v.Warm || v.SendLag >= handoverLagMax
+	}
+	return start.Sub(v.Since) < reconnectTimeout && time.Since(start) < reconnectTimeout
 }
 
 // anyPeerReady reports whether a peer serves requests.

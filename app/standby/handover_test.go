@@ -48,3 +48,12 @@ func TestHandoverAwaitsOldProcess(t *testing.T) {
 	f(clientMove{}, time.Hour, 0, ErrHandoverRefused)
 	f(clientMove{force: true}, time.Hour, 1, nil)
 }
+
+func TestHandoverAwaitsPeerThatIsBehind(t *testing.T) {
+	for lag, want := range map[float64]bool{0.8: true, 0.01: false} {
+		v := PeerView{Connected: true, SendLag: lag}
+		if v.Ready, v.Warm = true, true; v.isCatchingUp(time.Now()) != want {
+			t.Errorf("%v s behind: it waits: %t", lag, !want)
+		}
+	}
+}
