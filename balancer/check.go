@@ -181,12 +181,13 @@ func (c *Check) Responding() bool {
 // for a response. Any response is a success.
 //
 // The kernel accepts connections even if the process hangs. So a connection is
-// not enough if the member is already failing, or if it has requests in flight
-// and has not responded to any since StartResponseWatch.
+// not enough if the member is already failing or was silent at the last check, or
+// if it has requests in flight and has not responded to any since StartResponseWatch.
 func (c *Check) MustSendRequest() bool {
 	u := c.upstream
-	n := u.flags.Load()
-	return n&(ejectedFlags|c.down) != 0 || u.inFlight() > 0 && u.failureRecord.Load()&noResponseSinceCheck != 0
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return c.hangs || u.flags.Load()&(ejectedFlags|c.down) != 0 || u.inFlight() > 0 && u.failureRecord.Load()&noResponseSinceCheck != 0
 }
 
 // RecordResult records a result at now (Unix nanoseconds). It returns the time

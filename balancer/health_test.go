@@ -284,6 +284,9 @@ func TestChecks(t *testing.T) {
 	if next > 500*time.Millisecond {
 		t.Fatalf("the check after a bad one is in %v", next)
 	}
+	if !c.MustSendRequest() {
+		t.Fatal("if its client has left, a connection alone would count as a response")
+	}
 	c.RecordResult(w.now, bad)
 	w.want(t, 0, StateUp)
 	c.RecordResult(w.now, bad)
