@@ -155,7 +155,7 @@ func (x *exchange) countEnd(total time.Duration) {
 	}
 	s.Unserved = s.Unserved || s.Failed
 	s.Counts[meter.MemberMicros], s.Counts[meter.QueueMicros] = micros(c.memberTime), micros(c.queueTime)
-	if !r.routing.Rule.IsIdle() {
+	if s.IsIdle = r.routing.Rule.IsIdle(); !s.IsIdle {
 		s.PathMicros = s.Counts[meter.MemberMicros]
 	}
 	if s.Method, s.Path = r.head.Method, r.head.Path; c.longTime > 0 {

@@ -116,6 +116,7 @@ type Sample struct {
 	Plan            uint8         // see tenant.Facts
 	Ended           bool          // this is its last part, to which the other fields belong
 	Took            time.Duration // response time
+	IsIdle          bool          // a rule says that it only waits, so it is never slow
 	Reason          string        // why Jetway refused it or cut it off; empty: it did not
 	Failed          bool          // the tenant has suffered an error
 	Limited         bool          // a limit of its tenant has refused it

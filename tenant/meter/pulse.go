@@ -31,6 +31,9 @@ const (
 )
 
 func (p *pulse) count(bucket int, s *Sample) {
+	if s.IsIdle && p.usual > 0 {
+		bucket = min(bucket, int(p.usual+0.5))
+	}
 	p.requests++
 	p.load++
 	p.buckets += float32(bucket)
