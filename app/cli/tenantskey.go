@@ -47,7 +47,7 @@ func keysFileOf(file string) (*config.Tenants, error) {
 	case err != nil:
 		return nil, err
 	case cfg.Tenants.Directory.KeysFile != "":
-		return &cfg.Tenants, cfg.CheckSamePath(cfg.Tenants.Directory.KeysFile)
+		return &cfg.Tenants, requireFilesInUse(file, cfg)
 	case cfg.Tenants.Directory.SQL != nil || cfg.Tenants.Directory.HTTP != nil:
 		return nil, fmt.Errorf("%s has no keys file; store the SHA-256 of each key in your directory, or set tenants.directory.keys_file", file)
 	}
@@ -286,7 +286,12 @@ needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
 		}
 		hash, isWhole := tenant.ParseKeyHash(id)
 		var path string // of the file that has the key
-		if t, err := keysFileOf(cl.file); !isWhole && (usesStore(c.Context(), cl.file) || err != nil && cl.address != "") {
+		if t, err := keysFileOf(cl.file); errors.Is(err, errOtherFile) {
+			if !isWhole {
+				return err
+			}
+			printTenantWarnings(c.ErrOrStderr(), []string{"the key stays in its file, because " + err.Error()})
+		} else if !isWhole && (usesStore(c.Context(), cl.file) || err != nil && cl.address != "") {
 			var keys []tenant.Key
 			if err = locate(c, args); err == nil {
 				keys, err = cl.storedKeys(c.Context())

@@ -122,6 +122,18 @@ func (c *Config) saveVariables() error {
 	return files.ReplaceText(path, 0o600, time.Time{}, strings.Join(lines, "\n")+"\n")
 }
 
+// DefaultIn returns a variable whose default may be in the path of a file; empty: there is none.
+func (c *Config) DefaultIn(path string) (variable string) {
+	for is, written := range c.environment.written {
+		for name := range c.environment.inText {
+			if filepath.Base(is.value) == filepath.Base(path) && strings.Contains(written, "${"+name+":-") && !c.environment.hasValue(name) {
+				variable = max(variable, name)
+			}
+		}
+	}
+	return variable
+}
+
 // PossibleStateDirs returns the folders for state that the last process may have used. If the name of the load balancer is
 // the default of a variable, that process may have had a value, and so another folder.
 func (c *Config) PossibleStateDirs() []string {

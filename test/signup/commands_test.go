@@ -291,3 +291,17 @@ func TestImportIsAllOrNothing(t *testing.T) {
 		t.Errorf("%d tenants", r.Matching)
 	}
 }
+
+// TestCommandWithoutVariable: under cron, the default of a variable can lead to a file that is not in use.
+func TestCommandWithoutVariable(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	for _, used := range []string{"own.csv", "tenants.csv"} {
+		b := start(t, 1, options{directory: `file: "${TEST_FILE:-tenants.csv}"`, files: []harness.Option{harness.WithEnv("TEST_FILE=" + used), harness.WithFile(used, "name,id\n")}})[0]
+		if _, err := b.run(t, "tenants", "add", "acme"); used == "own.csv" {
+			contains(t, fmt.Sprint(err), "set TEST_FILE for this command")
+		} else if err != nil {
+			t.Error(err)
+		}
+	}
+}
