@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -24,53 +25,77 @@ func (s *shardSums) count(e *entry, sign int64) {
 }
 
 // scope says which kinds one walk through the shards compares.
-type scope struct{ far, withoutLast bool }
+type scope struct{ far, last bool }
 
-// compare takes the records of all shards that differ, and gives those that the other side lacks.
-func (s *Store) compare(ctx context.Context, c Contact, l *link) (at cursor, err error) {
-	far := c.Path == Site
-	at.sent = s.newest()
-	ours := s.sumOfLast(far) // what comes later, as from a third one, is passed on as changes, and so keeps its order
-	theirs, err := s.walk(ctx, c, l, scope{far: far, withoutLast: true}, &at)
-	if err == nil && theirs != ours {
-		_, err = s.walk(ctx, c, l, scope{far: far}, &at)
-	}
-	return at, err
+// comparison is the state of compare.
+type comparison struct {
+	store *Store
+	with  Contact
+	link  *link
+	at    cursor
+	// sumOfLast is ours at the beginning. What comes later, as from a third one, is passed on as changes, and so keeps its order.
+	sumOfLast  uint64
+	lacking    []byte // records for the next call
+	given, got part   // the next ones; their Copy is 0 if the kinds with GoesLast are the same
 }
 
-// walk goes through all shards, and completes the cursor. sumOfLast is of the same reply. The other side may do the same
-// meanwhile, so each begins anywhere.
-func (s *Store) walk(ctx context.Context, c Contact, l *link, p scope, at *cursor) (sumOfLast uint64, _ error) {
-	var lacking []byte
-	for first, done := rand.IntN(shardCount), 0; done < shardCount || len(lacking) > 0; {
-		m := &message{First: (first + done) % shardCount, Count: shardCount - done, WithoutLast: p.withoutLast, records: append(s.first(p.far), lacking...)}
-		if m.Sums, m.Most = s.checksums(p); at.run == 0 && s.Waiting() {
-			m.Most = 1 // requests wait for a copy only after its first reply, so that one must be quick
-		}
-		reply, sums, err := s.call(ctx, c, l, m)
-		switch {
-		case err != nil:
-			return 0, err
-		case at.run == 0:
-			at.run, at.got, sumOfLast = reply.Run, reply.Newest, reply.SumOfLast
-		case at.run != reply.Run:
-			return 0, errors.New("it has restarted")
-		}
-		if done += reply.Count; reply.Count <= 0 && done < shardCount {
-			return 0, errors.New("it has sent an invalid message")
-		}
-		slices.Sort(sums)
-		lacking = s.appendShards(nil, reply.Shards, p, sums)
-		if len(reply.records) >= batchSize {
-			s.Save() // Run reports an error
-		}
+// compare takes the records of all shards that differ, and gives those that the other side lacks.
+func (s *Store) compare(ctx context.Context, with Contact, l *link) (cursor, error) {
+	far := with.Path == Site
+	c := &comparison{store: s, with: with, link: l, at: cursor{sent: s.newest()}, sumOfLast: s.sumOfLast(far)}
+	err := c.walk(ctx, scope{far, false})
+	if err == nil && c.got.Copy != 0 {
+		err = c.walk(ctx, scope{far, true})
 	}
-	return sumOfLast, nil
+	if err == nil && (c.got.Copy != 0 || len(c.lacking) > 0) {
+		c.given.Ends, c.got.Ends = true, true
+		_, err = c.step(ctx, scope{far, true}, 0, 0)
+	}
+	return c.at, err
+}
+
+// walk goes through all shards. The other side may do the same meanwhile, so each begins anywhere.
+func (c *comparison) walk(ctx context.Context, p scope) error {
+	for first, done := rand.IntN(shardCount), 0; done < shardCount; {
+		n, err := c.step(ctx, p, (first+done)%shardCount, shardCount-done)
+		if err != nil || n <= 0 {
+			return cmp.Or(err, errors.New("it has sent an invalid message"))
+		}
+		done += n
+	}
+	return nil
+}
+
+// step makes one call for up to count shards, and returns how many it has compared.
+func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, error) {
+	s := c.store
+	m := &message{First: first, Count: count, Last: p.last, Part: c.given.next(), records: append(s.first(p.far), c.lacking...)}
+	if m.Sums, m.Most = s.checksums(p); c.at.run == 0 && s.Waiting() {
+		m.Most = 1 // requests wait for a copy only after its first reply, so that one must be quick
+	}
+	reply, err := s.call(ctx, c.with, c.link, m)
+	switch {
+	case err != nil:
+		return 0, err
+	case c.at.run == 0:
+		if c.at.run, c.at.got = reply.Run, reply.Newest; reply.SumOfLast != c.sumOfLast {
+			c.given.Copy, c.got.Copy = rand.Uint64()|1, rand.Uint64()|1
+		}
+	case c.at.run != reply.Run:
+		return 0, errors.New("it has restarted")
+	}
+	sums, err := s.mergePart(c.got.next(), reply.records, sentBy(reply, c.with.Path))
+	slices.Sort(sums)
+	c.lacking = s.appendShards(nil, reply.Shards, p, sums)
+	if len(reply.records) >= batchSize {
+		s.Save() // Run reports an error
+	}
+	return reply.Count, err
 }
 
 func (s *Store) answerComparison(m, reply *message, far bool) {
 	reply.Newest, reply.SumOfLast = s.newest(), s.sumOfLast(far)
-	p := scope{far, m.WithoutLast}
+	p := scope{far, m.Last}
 	sums, most := s.checksums(p)
 	for len(m.Sums) == len(sums) && reply.Count < min(m.Count, shardCount) && len(reply.Shards) < min(most, m.Most) {
 		shard := int(uint(m.First+reply.Count) % shardCount)
@@ -106,21 +131,18 @@ func (s *Store) sumOfLast(far bool) uint64 {
 func (s *Store) checksums(p scope) (sums []byte, most int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	usual, last := &s.sums[number(p.far)][0], &s.sums[number(p.far)][1]
-	if p.withoutLast {
-		last = &shardSums{}
+	of := &s.sums[number(p.far)][number(p.last)]
+	for _, sum := range &of.ofShard {
+		sums = binary.LittleEndian.AppendUint64(sums, sum)
 	}
-	for shard, sum := range usual.ofShard {
-		sums = binary.LittleEndian.AppendUint64(sums, sum^last.ofShard[shard])
-	}
-	return sums, int(min(max(2*batchSize*shardCount/(usual.size+last.size+1), 1), shardCount))
+	return sums, int(min(max(2*batchSize*shardCount/(of.size+1), 1), shardCount))
 }
 
 // appendShards encodes the records of shards, except those with these sorted checksums.
 func (s *Store) appendShards(records []byte, shards []int, p scope, except []uint64) []byte {
 	for _, t := range s.allTables() {
 		for _, shard := range shards {
-			if !t.travels(p.far) || t.GoesLast && p.withoutLast || shard < 0 || shard >= shardCount {
+			if !t.travels(p.far) || t.GoesLast != p.last || shard < 0 || shard >= shardCount {
 				continue
 			}
 			t.byKey.each(shard, func(e *entry) bool {

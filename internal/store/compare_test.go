@@ -12,7 +12,7 @@ import (
 	"jetway/internal/store/storetest"
 )
 
-// TestTenantsComeLast: a copy can break at any time, and either side can have begun it.
+// TestTenantsComeLast: a copy is too large to be held, and either side can have begun it.
 func TestTenantsComeLast(t *testing.T) {
 	for _, caller := range []string{"a", "b", "both"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -36,7 +36,7 @@ func TestTenantsComeLast(t *testing.T) {
 			source := of(w.Start(a))
 			for _, table := range []*store.Table{source.orders, source.ids} {
 				for i := range n {
-					table.Take(store.Here, store.Record{Key: fmt.Sprint(table.Name, i), Version: store.Version{Number: 1}, Value: strings.Repeat("x", 8<<10)})
+					table.Take(store.Here, store.Record{Key: fmt.Sprint(table.Name, i), Version: store.Version{Number: 1}, Value: strings.Repeat("x", 20<<10)})
 				}
 			}
 			copied := of(w.Start(b))
@@ -45,4 +45,35 @@ func TestTenantsComeLast(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestBrokenCopyChangesNothing: both sides have changed a few tenants and their orders in a partition.
+func TestBrokenCopyChangesNothing(t *testing.T) {
+	scene(t, true, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+		w.Distance.Store(int64(100 * time.Millisecond))
+		for round := range 12 {
+			w.Isolate(b)
+			w.Upgrade(b.Process) // so that they must compare
+			for _, h := range w.Hosts {
+				for i := range 20 {
+					r := store.Record{Key: fmt.Sprint(h.Name, round, "-", i), Version: store.Version{Number: 1}}
+					of(h.Process).orders.Take(store.Here, r)
+					of(h.Process).ids.Take(store.Here, r)
+				}
+			}
+			w.Heal()
+			time.Sleep(time.Duration(round) * 100 * time.Millisecond)
+			w.Isolate(b)
+			time.Sleep(time.Minute)
+			for _, h := range w.Hosts {
+				if orders, ids := of(h.Process).orders.Len(), of(h.Process).ids.Len(); orders != ids {
+					t.Fatalf("round %d: %s has %d orders for %d tenants", round, h.Name, orders, ids)
+				}
+			}
+		}
+		w.Heal()
+		if time.Sleep(5 * time.Second); of(a.Process).ids.Len() != 480 || of(b.Process).orders.Len() != 480 {
+			t.Error("the copy has not ended")
+		}
+	})
 }

@@ -29,7 +29,7 @@
 //  8. A load balancer joins before it serves (join.go): one that has joined saves its entry, and gives it all
 //     records. So an order either reaches it or names it. Two new ones cannot vouch for each other. But one that reaches
 //     nobody serves after some seconds and reports this, because the last one after a disaster must work. For the
-//     same reason one with half a copy serves, so tenants come last in a copy (compare.go).
+//     same reason one whose copy breaks serves, so half a copy must do no harm (heldcopy.go).
 //  9. One that stops in order, and is in no configuration, leaves by giving everything to an heir that is not leaving
 //     itself. Any other end of an entry means that what only this load balancer knew may be lost.
 //  10. What must be unique is decided (Decide): ask all, write the next number, and ask all again. If the record still
@@ -124,6 +124,7 @@ type Store struct {
 	links    map[string]*link             // by Contact.Way
 	taken    map[string]map[string]uint64 // see TakenFrom
 	missedAt map[string]time.Time         // see noteMissed
+	copies   map[uint64]*heldCopy         // by part.Copy
 	settling []chan struct{}              // see BeginSettling
 	remote   *remote                      // nil: there is no database
 	joining
@@ -138,7 +139,7 @@ func New(o Options) *Store {
 		o.Self = func() Balancer { return Balancer{Node: "alone", Name: "alone"} }
 	}
 	s := &Store{opts: o, node: o.Self().Node, run: rand.Uint64() | 1, handlers: map[string]Handler{}, wake: make(chan struct{}, 1), wakeRemote: make(chan struct{}, 1),
-		tables: map[string]*Table{}, links: map[string]*link{}, taken: map[string]map[string]uint64{}, diskWatch: diskWatch{hung: make(chan struct{})}}
+		tables: map[string]*Table{}, copies: map[uint64]*heldCopy{}, links: map[string]*link{}, taken: map[string]map[string]uint64{}, diskWatch: diskWatch{hung: make(chan struct{})}}
 	s.list = s.Table(Kind{Name: ListKind, GoesFirst: true, Changed: func(_, _ Record, _ Origin) { s.listChanges.Add(1) }})
 	s.own = s.Table(Kind{Name: "folder", Reach: thisFolder})
 	s.ofDatabase = s.Table(Kind{Name: "database"})

@@ -72,8 +72,9 @@ type message struct {
 	Sums               []byte `json:",omitempty"`
 	First, Count, Most int    `json:",omitempty"`
 	Shards             []int  `json:",omitempty"`
-	WithoutLast        bool   `json:",omitempty"` // the kinds with GoesLast are left out
-	SumOfLast          uint64 `json:",omitempty"` // of all their records; only in a reply
+	Last               bool   `json:",omitempty"` // it is about the kinds with GoesLast, or else about the others
+	SumOfLast          uint64 `json:",omitempty"` // of all records of the former; only in a reply
+	Part               part   `json:",omitzero"`
 
 	Question *Question `json:",omitempty"`
 	Relay    []string  `json:",omitempty"` // nodes to which the question is to be passed on
@@ -211,8 +212,8 @@ const callTimeout = 20 * time.Second
 
 var errSelf = errors.New("it is this load balancer")
 
-// call sends a message, and merges the records of the reply. sums are their checksums.
-func (s *Store) call(ctx context.Context, c Contact, l *link, m *message) (reply *message, sums []uint64, err error) {
+// call sends a message, and notes who has replied.
+func (s *Store) call(ctx context.Context, c Contact, l *link, m *message) (reply *message, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	s.sign(m)
@@ -221,7 +222,7 @@ func (s *Store) call(ctx context.Context, c Contact, l *link, m *message) (reply
 		reply, err = decodeMessage(encoded)
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	isSelf := reply.Node == s.node && c.Path != Process
 	s.mu.Lock()
@@ -229,10 +230,9 @@ func (s *Store) call(ctx context.Context, c Contact, l *link, m *message) (reply
 	l.lacks, l.unreached = reply.Lacks, reply.Unreached
 	s.mu.Unlock()
 	if isSelf {
-		return nil, nil, errSelf
+		return nil, errSelf
 	}
-	sums, err = s.mergeEncoded(reply.records, sentBy(reply, c.Path))
-	return reply, sums, err
+	return reply, nil
 }
 
 func (s *Store) sign(m *message) {
@@ -308,7 +308,10 @@ func (s *Store) exchange(ctx context.Context, c Contact, l *link, q Question, re
 			if m.records = records; answers == nil && sent >= ours {
 				m.Question, m.Relay = &q, relay
 			}
-			if reply, _, err = s.call(ctx, c, l, m); err != nil {
+			if reply, err = s.call(ctx, c, l, m); err == nil {
+				_, err = s.mergeEncoded(reply.records, sentBy(reply, c.Path))
+			}
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -383,7 +386,7 @@ func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, e
 	if m.Node == s.node && far || m.Sums == nil && m.To != s.run {
 		return reply.encode(), nil
 	}
-	if _, err := s.mergeEncoded(m.records, sentBy(m, from)); err != nil {
+	if _, err := s.mergePart(m.Part, m.records, sentBy(m, from)); err != nil {
 		return nil, err
 	}
 	if m.Sums != nil {
@@ -404,6 +407,7 @@ func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, e
 func (s *Store) syncDue(ctx context.Context, contacts []Contact, work *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.dropBrokenCopiesLocked()
 	for way, l := range s.links {
 		if !l.isBusy && !slices.ContainsFunc(contacts, func(c Contact) bool { return c.Way == way }) {
 			delete(s.links, way)

@@ -20,7 +20,7 @@ type Kind struct {
 	Lifetime time.Duration
 	// GoesFirst sends its few records with each part of a copy, because others make sense only with them.
 	GoesFirst bool
-	// GoesLast holds its records back until a copy has those of all other kinds, because they admit clients whom those can keep out.
+	// GoesLast is for records that admit clients whom other kinds can keep out, see heldcopy.go.
 	GoesLast bool
 	// DecidesWithoutEarlier lets Decide pass over load balancers that have no store, because they never decide this.
 	DecidesWithoutEarlier bool
@@ -185,6 +185,7 @@ type source struct {
 	node         string // of a peer that has sent them
 	saved        bool   // they are on the disk already
 	isInDatabase bool
+	held         *heldCopy // gets the records in place of the tables; nil: they take effect now
 }
 
 // mergeEncoded merges the records of a file or a message, and returns their checksums if they are from a process.
@@ -203,7 +204,11 @@ func (s *Store) mergeEncodedLocked(encoded []byte, from source) (sums []uint64, 
 		if t == nil { // of a later release, which needs them kept and passed on
 			t = s.Table(Kind{Name: string(kind), Reach: reach})
 		}
-		if from.origin == Loaded || t.travels(from.origin == OtherSite) {
+		switch {
+		case from.origin != Loaded && !t.travels(from.origin == OtherSite):
+		case from.held != nil && !t.GoesFirst:
+			from.held.add(t, r)
+		default:
 			s.mergeLocked(t, r, from)
 		}
 		if from.run != 0 {
