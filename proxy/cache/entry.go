@@ -33,10 +33,11 @@ type entry struct {
 	modified time.Time     // for If-Modified-Since
 	ofMember []http1.Field // the member's own validators, and its headers for policy
 	policy
-	storedAt time.Time
-	size     int64
+	askedAt, storedAt time.Time
+	size              int64
 
 	place       *list.Element // among those of its owner; nil: it is not in the Store; guarded by Store.mu
+	isReplaced  bool          // by a newer one; guarded by Store.mu
 	aliasAt     int           // its index in Store.byAlias; guarded by Store.mu
 	users       atomic.Int32  // the Store, and the requests that hold it; its memory counts while there are any
 	marks       atomic.Uint32

@@ -39,8 +39,8 @@ func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
 	now := time.Now()
 	e := &entry{}
 	if why := v.judge(e, h, ofMember, now); why != none {
-		if v.entry != nil && h.Status < 500 && h.Status != 304 && h.Status != 429 {
-			v.Store.remove(v.entry)
+		if h.Status < 500 && !slices.Contains([]int{304, 400, 408, 429, 431}, h.Status) { // these say nothing new about the page
+			v.removeOld()
 		}
 		v.refuse(why, h.Status < 500 && !v.isPart(h) && h.Status != 304, now)
 		return false
@@ -109,6 +109,27 @@ func (v *Visit) refuse(why refusal, lasts bool, now time.Time) {
 	v.land(why == changedMeanwhile)
 }
 
+// refuseBody is refuse for a response whose headers were good.
+func (v *Visit) refuseBody(why refusal) {
+	v.removeOld()
+	v.refuse(why, true, time.Now())
+}
+
+// removeOld removes the entry that a response has outdated, and the older ones that the request would get in its place.
+func (v *Visit) removeOld() {
+	old, s := v.entry, v.Store
+	if old == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.shardOf(old.hash).entries[old.key] {
+		if e == old || e.context == old.context && e.storedAt.Before(old.storedAt) && v.suits(e) {
+			s.removeLocked(e)
+		}
+	}
+}
+
 // Failed tells the Visit that the client gets an error of Jetway.
 func (v *Visit) Failed() {
 	v.dropFill()
@@ -125,7 +146,7 @@ func (v *Visit) Leave() {
 // NoteTrailers tells the Visit before Close that the response has trailers.
 func (v *Visit) NoteTrailers() {
 	if v.next != nil {
-		v.refuse(isStream, true, time.Now())
+		v.refuseBody(isStream)
 	}
 }
 
@@ -136,7 +157,7 @@ func (v *Visit) grow(n int64) {
 	case n <= v.reserved:
 		return
 	case n > v.Options.MaxBody:
-		v.refuse(tooLarge, true, time.Now())
+		v.refuseBody(tooLarge)
 		return
 	}
 	if n = min(max(n, 2*v.reserved), v.Options.MaxBody); !v.Store.reserve(e.owner, n-v.reserved) {
@@ -203,7 +224,7 @@ func (v *Visit) Close() error {
 	case !v.searchBody(e, echoes):
 		v.refuse(noRoom, false, time.Now())
 	case echoes.hasID:
-		v.refuse(hasRequestID, true, time.Now())
+		v.refuseBody(hasRequestID)
 	default:
 		v.next, v.reserved = nil, 0
 		v.put(e, reserved, echoes)
@@ -230,7 +251,7 @@ func (v *Visit) put(e *entry, reserved int64, echoes *echoSearch) {
 	if !e.shared || e.onlyFor != "" {
 		e.who = v.Who
 	}
-	e.variant, e.storedAt = string(v.appendVariant(nil, e.vary)), time.Now()
+	e.variant, e.askedAt, e.storedAt = string(v.appendVariant(nil, e.vary)), v.askedAt, time.Now()
 	e.measure()
 	if why := v.Store.put(e, v.entry, reserved, v.since); why != none {
 		v.refuse(why, why == noRoom, e.storedAt)
@@ -257,7 +278,7 @@ func (v *Visit) Replace(h *http1.Response) bool {
 	case h != nil && h.Status == 304 && v.asks:
 		v.Result = Revalidated
 		v.renew(h, now)
-	case h != nil && h.Status != 500 && (h.Status < 502 || h.Status > 504), old.overdue(now) >= old.ifError, v.Store.isGone(old):
+	case h != nil && h.Status != 500 && (h.Status < 502 || h.Status > 504), old.overdue(now) >= old.ifError, v.Store.isGone(old, v.since):
 		return false
 	default:
 		v.Result = Stale
@@ -269,11 +290,11 @@ func (v *Visit) Replace(h *http1.Response) bool {
 	return true
 }
 
-// isGone reports whether an entry was purged or removed in another way.
-func (s *Store) isGone(e *entry) bool {
+// isGone reports whether an entry was purged or removed in another way than by a newer one.
+func (s *Store) isGone(e *entry, since moment) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return e.place == nil
+	return e.place == nil && (!e.isReplaced || s.isOutdatedLocked(e, since))
 }
 
 // renew makes v.entry one with the headers of a 304 (RFC 9111, 3.2), and stores it if they allow this.

@@ -228,18 +228,22 @@ func (s *Store) evictLocked(o *owner) bool {
 }
 
 // put adds an entry in place of old, which can be nil, and of those with the same variant. reserved bytes of its
-// owner become its own. It does not if the URL was changed or purged since the request began.
+// owner become its own. It does not if the URL was changed or purged since the request began, or a later request was faster.
 func (s *Store) put(e, old *entry, reserved int64, since moment) (why refusal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sh := s.shardOf(e.hash)
-	for _, other := range sh.entries[e.key] { // only holders of s.mu change them
-		if other == old || other.sameVariant(e) {
+	isLate := s.isOutdatedLocked(e, since) || slices.ContainsFunc(sh.entries[e.key], func(other *entry) bool { // only holders of s.mu change them
+		return other != old && other.askedAt.After(e.askedAt) && other.sameVariant(e)
+	})
+	for _, other := range sh.entries[e.key] {
+		if other == old || !isLate && other.sameVariant(e) {
+			other.isReplaced = true
 			s.removeLocked(other)
 		}
 	}
 	switch {
-	case s.isOutdatedLocked(e, since):
+	case isLate:
 		why = changedMeanwhile
 	case e.size > reserved && !s.reserveLocked(e.owner, e.size-reserved):
 		why = noRoom
