@@ -45,7 +45,7 @@ func (r *Router) OrdersLostBy(next Config) ([]string, error) {
 	}
 	all = slices.DeleteFunc(all, func(n renaming) bool { return !n.next.clusters[0].Config.HasDomain() }) // these have no tenants
 	for record := range before.orders.All() {
-		if !record.InEffect() || record.Decode().IsGone {
+		if !mayNameService(record) {
 			continue
 		}
 		was, is := before.tenants.Peek(record.Tenant()), after.tenants.Peek(record.Tenant())
@@ -68,6 +68,16 @@ func (r *Router) OrdersLostBy(next Config) ([]string, error) {
 	return slices.Sorted(maps.Keys(lost)), nil
 }
 
+// mayNameService reports whether a tenant has an order in effect other than one state for all services.
+func mayNameService(record orders.Orders) bool {
+	if !record.InEffect() {
+		return false
+	}
+	r := record.Decode()
+	delete(r.States, "")
+	return !r.IsGone && (len(r.States)+len(r.Places) > 0 || record.IsPaused())
+}
+
 // change has the tables and Config.Members from before and after.
 type change struct {
 	before, after *Table
@@ -84,13 +94,13 @@ type renaming struct {
 
 func (c change) renamings(was, is configParts, successors map[string][]string) (list []renaming) {
 	before, after := c.before, c.after
-	addPart := func(old, next *Host, narrower string) {
+	addPart := func(old, next, wider *Host, of *Table, narrower string) {
 		if old == nil || next == nil || old.Service == next.Service || !slices.Contains(successors[old.Service], next.Service) {
 			return
 		}
 		var f tenant.Found
 		if name, _, _ := strings.Cut(narrower, "/"); !strings.HasPrefix(name, "*") {
-			before.tenants.Resolve(&f, old.identify, &tenant.Request{Host: []byte(name), Path: []byte("/"), Now: time.Now().UnixNano()})
+			of.tenants.Resolve(&f, wider.identify, &tenant.Request{Host: []byte(name), Path: []byte("/"), Now: time.Now().UnixNano()})
 		}
 		if f.Outcome == tenant.None {
 			list = append(list, renaming{c, old, next, true, ""})
@@ -100,12 +110,14 @@ func (c change) renamings(was, is configParts, successors map[string][]string) (
 	}
 	for _, next := range after.hosts {
 		if wider := was.widerThan(next.Pattern); wider != "" {
-			addPart(before.hosts[strings.TrimPrefix(wider, "*")], next, next.Pattern)
+			old := before.hosts[strings.TrimPrefix(wider, "*")]
+			addPart(old, next, old, before, next.Pattern)
 		}
 	}
 	for _, old := range before.hosts {
 		if wider := is.widerThan(old.Pattern); wider != "" {
-			addPart(old, after.hosts[strings.TrimPrefix(wider, "*")], old.Pattern)
+			next := after.hosts[strings.TrimPrefix(wider, "*")]
+			addPart(old, next, next, after, old.Pattern)
 		}
 	}
 	for key, old := range before.hosts {

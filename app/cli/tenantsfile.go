@@ -111,14 +111,14 @@ func editableTenants(file string) (*config.Tenants, error) {
 	case !config.IsTable(path):
 		return nil, fmt.Errorf("cannot edit tenants file %q: this command edits only .csv files; change it with an editor", path)
 	}
-	return &cfg.Tenants, requireFilesInUse(file, cfg)
+	return &cfg.Tenants, requireFilesInUse(file, cfg, cfg.Tenants.Directory.TenantsFile, cfg.Tenants.Directory.KeysFile)
 }
 
 var errOtherFile = errors.New("the running Jetway uses another file")
 
 // requireFilesInUse returns errOtherFile if this command lacks a variable in a path of the directory, as it can under cron.
-func requireFilesInUse(file string, cfg *config.Config) error {
-	for _, path := range []string{cfg.Tenants.Directory.TenantsFile, cfg.Tenants.Directory.KeysFile} {
+func requireFilesInUse(file string, cfg *config.Config, paths ...string) error {
+	for _, path := range paths {
 		variable, cl := cfg.DefaultIn(path), &client{file: file, fileGiven: true}
 		if path == "" || variable == "" || cl.setUp(io.Discard) != nil {
 			continue
@@ -126,7 +126,7 @@ func requireFilesInUse(file string, cfg *config.Config) error {
 		var v order.StoredTenants
 		cl.callJSON(context.Background(), http.MethodGet, "/api/v1/stored-tenants", &v) // it need not run
 		if len(v.FilesInUse) > 0 && !slices.ContainsFunc(v.FilesInUse, func(used string) bool { return sameFile(used, path) }) {
-			return fmt.Errorf("%w than %q; set %s for this command too", errOtherFile, path, variable)
+			return fmt.Errorf("%w than %q, namely one of %q; set %s for this command", errOtherFile, path, v.FilesInUse, variable)
 		}
 	}
 	return nil

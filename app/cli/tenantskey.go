@@ -47,7 +47,7 @@ func keysFileOf(file string) (*config.Tenants, error) {
 	case err != nil:
 		return nil, err
 	case cfg.Tenants.Directory.KeysFile != "":
-		return &cfg.Tenants, requireFilesInUse(file, cfg)
+		return &cfg.Tenants, requireFilesInUse(file, cfg, cfg.Tenants.Directory.KeysFile)
 	case cfg.Tenants.Directory.SQL != nil || cfg.Tenants.Directory.HTTP != nil:
 		return nil, fmt.Errorf("%s has no keys file; store the SHA-256 of each key in your directory, or set tenants.directory.keys_file", file)
 	}
