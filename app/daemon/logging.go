@@ -77,6 +77,7 @@ func (g *Logging) WriteLevel(level zerolog.Level, line []byte) (int, error) {
 	p = g.release.LogLine(p)
 	if level >= zerolog.InfoLevel && g.audit.Path() != "" {
 		g.audit.Append(0, p) // if it is full, it counts the lost lines
+		g.audit.FlushSoon()
 	}
 	if level < zerolog.Level(g.level.Load()) {
 		return len(line), nil
@@ -121,6 +122,17 @@ func ParseLevel(name string) (zerolog.Level, error) {
 		return 0, fmt.Errorf("invalid log level %q; expected debug, info, warn or error", name)
 	}
 	return level, nil
+}
+
+// prepareAudit changes the path of the audit log. The former one says why it ends.
+func (g *Logging) prepareAudit(path string) (commit, abort func(), err error) {
+	use, abort, err := g.audit.Prepare(path)
+	return func() {
+		if old, log := g.audit.Path(), g.logger(); old != "" && old != path {
+			log.Info().Str("file", old).Msg("this audit log ends, because a reload has changed admin.audit_log")
+		}
+		use()
+	}, abort, err
 }
 
 // Run writes the audit log until ctx ends.

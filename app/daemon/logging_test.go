@@ -3,9 +3,12 @@ package daemon
 import (
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/rs/zerolog"
 )
@@ -33,4 +36,34 @@ func TestSecretOfDigitsLeavesNumbers(t *testing.T) {
 	if log.Warn().Str("url", `/"123456`).Int("id", 31234567).Send(); !strings.Contains(out.String(), `"url":"/\"${V}","id":31234567}`) {
 		t.Error(&out)
 	}
+}
+
+// TestAuditLogIsPrompt: a crash must not take the line of a confirmed change along.
+func TestAuditLogIsPrompt(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	synctest.Test(t, func(t *testing.T) {
+		g := NewLogging(io.Discard, zerolog.InfoLevel)
+		go g.Run(t.Context())
+		use := func(path string) {
+			commit, _, err := g.prepareAudit(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			commit()
+			synctest.Wait()
+		}
+		has := func(want string) {
+			t.Helper()
+			synctest.Wait()
+			if got, _ := os.ReadFile(path); !strings.Contains(string(got), want) {
+				t.Errorf("%q is missing in %q", want, got)
+			}
+		}
+		use(path)
+		log := g.logger()
+		log.Info().Msg("a change")
+		has("a change")
+		use("")
+		has("this audit log ends")
+	})
 }

@@ -211,7 +211,7 @@ func (lb *loadBalancer) components() []component {
 			return commit, nil, err
 		}},
 		{name: "audit log", stage: stageLogs, run: lb.logging.Run, prepare: func(c *change) (commit, abort func(), err error) {
-			return lb.logging.audit.Prepare(c.next.Admin.AuditLog)
+			return lb.logging.prepareAudit(c.next.Admin.AuditLog)
 		}},
 		{name: "listeners", stage: stageTraffic, run: lb.serve, metrics: lb.server.Metrics(),
 			warnings: func() []problem.Problem { return lb.server.Warnings(time.Now()) }, prepare: func(c *change) (commit, abort func(), err error) {

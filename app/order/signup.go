@@ -275,17 +275,17 @@ func createTenant(c *Call, in *struct {
 		return c.result(t), nil
 	case !c.dryRun && !c.Stored.WithID(t.ID).IsSame(t):
 		return nil, conflict(&FieldError{"id", fmt.Errorf("another load balancer has given the ID %d to another tenant at the same time", t.ID)})
-	default:
-		if !c.dryRun {
-			c.Status = http.StatusCreated
-			c.SetHeader("Location", "/api/v1/tenants/"+name)
-		}
-		c.Audit().Str("tenant", name).Int64("tenant_id", int64(t.ID)).Msg("operator created a tenant")
-		if c.noteNoRange(name); in.Domain != nil && !c.dryRun {
-			c.noteOrderedPlaces(new(c.Router.Table().Tenants().Peek(name)))
-		}
 	}
-	return in.result(c, t), nil
+	if !c.dryRun {
+		c.Status = http.StatusCreated
+		c.SetHeader("Location", "/api/v1/tenants/"+name)
+	}
+	if c.noteNoRange(name); in.Domain != nil && !c.dryRun {
+		c.noteOrderedPlaces(new(c.Router.Table().Tenants().Peek(name)))
+	}
+	v := in.result(c, t)
+	c.Audit().Str("tenant", name).Int64("tenant_id", int64(t.ID)).Interface("tenant_now", v.TenantRow).Msg("operator created a tenant")
+	return v, nil
 }
 
 // noteNoRange warns of a new tenant whose ID is in no range of a service that has no other place for it. IDs leap after a restore.

@@ -133,6 +133,9 @@ func ifAny[T any](list []T) *[]T {
 // ImportBatch is the largest number of tenants in one call of an import.
 const ImportBatch = 5000
 
+// auditedNamesMax keeps the line of an import short enough for the audit log.
+const auditedNamesMax = 100
+
 func importTenants(c *Call, in *struct {
 	Tenants   []WholeTenant `body:"tenants" doc:"each replaces the tenant with its name"`
 	Deleted   []int64       `body:"deleted_ids" doc:"IDs that no new tenant may get"`
@@ -159,7 +162,7 @@ func importTenants(c *Call, in *struct {
 	}
 	var v Imported
 	var all []*stored.Tenant
-	var stay []string
+	var stay, changed []string
 	var oldNames map[tenant.ID]string
 	var notes importNotes
 	compare := c.watchImport(in.Tenants)
@@ -169,13 +172,16 @@ func importTenants(c *Call, in *struct {
 			w.EndCopy(id)
 		}
 		v, notes, all, oldNames = Imported{}, nil, all[:0], c.followRenames(w, in.Tenants)
+		stay, changed = nil, nil
 		for i := range in.Tenants {
 			t, err := c.importOne(w, &in.Tenants[i], batch, oldNames, &v, &notes)
 			if all = append(all, t); err != nil {
 				return &FieldError{fmt.Sprintf("tenants[%d]", i), fmt.Errorf("tenant %.253q: %w", in.Tenants[i].Name, err)}
 			}
+			if len(changed) < min(v.Changed, auditedNamesMax) {
+				changed = append(changed, t.Name)
+			}
 		}
-		stay = nil
 		for _, id := range in.Deleted {
 			if id > 0 {
 				if t := w.WithID(tenant.ID(id)); t.Exists() {
@@ -217,7 +223,7 @@ func importTenants(c *Call, in *struct {
 	if len(outdated) > 0 {
 		c.Note(fmt.Sprintf("%d tenants that are removed from the tenants file have left the store too", len(outdated)))
 	}
-	c.Audit().Int("added", v.Added).Int("changed", v.Changed).Msg("operator imported tenants")
+	c.Audit().Int("added", v.Added).Int("changed", v.Changed).Strs("changed_tenants", changed).Msg("operator imported tenants")
 	return &v, nil
 }
 

@@ -48,10 +48,10 @@ const (
 
 // Writer writes one journal. It is safe for concurrent use.
 type Writer struct {
-	shards        []shard
-	buffers       buffers
-	bufferQueued  chan struct{} // there is a full buffer
-	targetChanged chan struct{}
+	shards       []shard
+	buffers      buffers
+	bufferQueued chan struct{} // there is a full buffer
+	flushDue     chan struct{} // also if the target has changed
 
 	mu      sync.Mutex // guards all below
 	current target     // where Run writes
@@ -86,7 +86,7 @@ func New() *Writer {
 	for n < min(runtime.GOMAXPROCS(0), shardsMax) {
 		n *= 2
 	}
-	return &Writer{shards: make([]shard, n), bufferQueued: make(chan struct{}, 1), targetChanged: make(chan struct{}, 1)}
+	return &Writer{shards: make([]shard, n), bufferQueued: make(chan struct{}, 1), flushDue: make(chan struct{}, 1)}
 }
 
 // Prepare opens a file for appending, and creates it if necessary. An empty
@@ -115,8 +115,13 @@ func (w *Writer) setNext(t target) {
 	}
 	w.next, w.hasNext = t, true
 	w.current.setWriteDeadline(time.Now().Add(FlushEvery))
+	w.FlushSoon()
+}
+
+// FlushSoon makes Run write all lines now. It does not wait for this.
+func (w *Writer) FlushSoon() {
 	select {
-	case w.targetChanged <- struct{}{}:
+	case w.flushDue <- struct{}{}:
 	default: // Run has been woken already
 	}
 }
@@ -322,7 +327,7 @@ func (w *Writer) writeLoop(ctx context.Context, report func(error)) {
 			w.writeQueuedBuffers(report)
 		case <-tick.C:
 			w.writeAll(report)
-		case <-w.targetChanged:
+		case <-w.flushDue:
 			w.writeAll(report) // earlier lines belong to the old file
 			w.switchFile()
 		case <-ctx.Done():
