@@ -57,7 +57,7 @@ func blocks() Kind {
 	clock.SetBackBy(time.Now()) // before the records are loaded
 	return Kind{
 		Records: func(e *Env) store.Kind {
-			return store.Kind{Name: Blocks, Lifetime: 31 * 24 * time.Hour, Check: e.checkBlock, Changed: func(old, r store.Record, _ store.Origin) {
+			return store.Kind{Name: Blocks, KeepsOut: store.IsOn, Lifetime: 31 * 24 * time.Hour, Check: e.checkBlock, Changed: func(old, r store.Record, _ store.Origin) {
 				var until int64
 				if b, ok := blockOf(r); ok {
 					until = b.Until.UnixNano()

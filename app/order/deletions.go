@@ -99,7 +99,7 @@ func deletions() Kind {
 				return json.Marshal(remains{e.formerIDs(string(name)), e.Router.Table().Tenants().KeysLeftInSource(ctx, string(name))})
 			})
 			e.deleting.undecided = e.Store.Table(store.Kind{Name: undecidedKind, Reach: store.OneSite, Lifetime: 7 * 24 * time.Hour})
-			return store.Kind{Name: EndedKeys}
+			return store.Kind{Name: EndedKeys, KeepsOut: store.IsOn}
 		},
 		Ops: []*Op{Delete("/tenants/{tenant}", "delete all that Jetway has of a tenant but its usage and revocations, on all peers and sites", deleteTenant).ForTenants()},
 		Tidy: func(ctx context.Context, e *Env) {

@@ -39,7 +39,7 @@ func RevocationOf(r store.Record) (hash tenant.KeyHash, at time.Time) {
 func revocations() Kind {
 	return Kind{
 		Records: func(e *Env) store.Kind {
-			return store.Kind{Name: Revocations, Changed: func(old, r store.Record, from store.Origin) {
+			return store.Kind{Name: Revocations, KeepsOut: store.IsOn, Changed: func(old, r store.Record, from store.Origin) {
 				if from == store.OtherSite && old.Key == "" && e.State() != Starting {
 					hash, _ := RevocationOf(r)
 					e.Log.Info().Stringer("sha256", hash).Msg("operator revoked an API key at another site; revoked here too")

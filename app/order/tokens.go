@@ -196,7 +196,7 @@ func tokens() Kind {
 	keysOf := map[tenant.ID][]string{}
 	return Kind{
 		Records: func(*Env) store.Kind {
-			return store.Kind{Name: Tokens, Alias: func(r store.Record) string {
+			return store.Kind{Name: Tokens, KeepsOut: func(_, next store.Record) bool { return next.Ended }, Alias: func(r store.Record) string {
 				name, _, _ := strings.Cut(r.Value, " ")
 				return name
 			}, Changed: func(_, r store.Record, _ store.Origin) {

@@ -79,7 +79,8 @@ func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, 
 		return 0, err
 	case c.at.run == 0:
 		if c.at.run, c.at.got = reply.Run, reply.Newest; reply.SumOfLast != c.sumOfLast {
-			c.given.Copy, c.got.Copy = rand.Uint64()|1, rand.Uint64()|1
+			c.given = part{Copy: rand.Uint64() | 1, Line: hash(s.run, c.with.Way)}
+			c.got = c.given
 		}
 	case c.at.run != reply.Run:
 		return 0, errors.New("it has restarted")

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"errors"
 	"maps"
 	"time"
@@ -17,6 +16,7 @@ const heldSizeMax = 8 << 20
 // part names one message of a copy.
 type part struct {
 	Copy   uint64 // 0: its records take effect at once
+	Line   uint64 // the same for all tries of a caller on one way
 	Number int    // from 0
 	Ends   bool
 }
@@ -27,11 +27,12 @@ func (p *part) next() part {
 		return part{}
 	}
 	p.Number++
-	return part{p.Copy, p.Number - 1, p.Ends}
+	return part{p.Copy, p.Line, p.Number - 1, p.Ends}
 }
 
 // heldCopy has the records of a copy that would change something here.
 type heldCopy struct {
+	id         uint64 // part.Copy
 	entries    []*entry
 	size       int64
 	parts      int
@@ -39,11 +40,38 @@ type heldCopy struct {
 	isTooLarge bool
 }
 
-func (h *heldCopy) add(t *Table, r Record) {
-	if old := t.Get(r.Key); t.merged(old, r) != old {
-		e := &entry{Record: r, table: t}
-		h.entries, h.size = append(h.entries, e), h.size+e.size()
+// IsOn is a Kind.KeepsOut for records such as revocations.
+func IsOn(_, next Record) bool { return next.IsOn() }
+
+// takes reports false if a record is to take effect now.
+func (h *heldCopy) takes(t *Table, r Record) bool {
+	old := t.Get(r.Key)
+	next := t.merged(old, r)
+	if next == old {
+		return true
+	} else if t.GoesFirst || t.KeepsOut != nil && t.KeepsOut(old, next) {
+		return false
 	}
+	e := &entry{Record: r, table: t}
+	h.entries, h.size = append(h.entries, e), h.size+e.size()
+	return true
+}
+
+// releaseLocked puts the records into effect. Requests and third ones see them one by one, so known tenants change before their
+// orders end, and new ones come after theirs.
+func (s *Store) releaseLocked(h *heldCopy, from source) {
+	rest := h.entries[:0]
+	for _, e := range h.entries {
+		if e.table.GoesLast && e.table.find(e.Key) != nil {
+			s.mergeLocked(e.table, e.Record, from)
+		} else {
+			rest = append(rest, e)
+		}
+	}
+	for _, e := range rest {
+		s.mergeLocked(e.table, e.Record, from)
+	}
+	h.entries, h.size = nil, 0
 }
 
 // mergePart is mergeEncoded for a message that can belong to a copy.
@@ -56,11 +84,14 @@ func (s *Store) mergePart(p part, encoded []byte, from source) (sums []uint64, e
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	h := cmp.Or(s.copies[p.Copy], &heldCopy{})
+	h := s.copies[p.Line]
+	if h == nil || h.id != p.Copy {
+		h = &heldCopy{id: p.Copy}
+	}
 	if p.Number > h.parts {
 		return nil, errors.New("the copy has lost its beginning")
 	}
-	s.copies[p.Copy], h.parts, h.lastAt = h, p.Number+1, time.Now()
+	s.copies[p.Line], h.parts, h.lastAt = h, p.Number+1, time.Now()
 	if !h.isTooLarge {
 		from.held = h
 	}
@@ -68,13 +99,10 @@ func (s *Store) mergePart(p part, encoded []byte, from source) (sums []uint64, e
 		return nil, err
 	}
 	if h.isTooLarge = h.isTooLarge || s.heldSizeLocked() > heldSizeMax; h.isTooLarge || p.Ends {
-		for _, e := range h.entries {
-			s.mergeLocked(e.table, e.Record, from)
-		}
-		h.entries, h.size = nil, 0
+		s.releaseLocked(h, from)
 	}
 	if p.Ends {
-		delete(s.copies, p.Copy)
+		delete(s.copies, p.Line)
 	}
 	return sums, nil
 }

@@ -124,7 +124,7 @@ type Store struct {
 	links    map[string]*link             // by Contact.Way
 	taken    map[string]map[string]uint64 // see TakenFrom
 	missedAt map[string]time.Time         // see noteMissed
-	copies   map[uint64]*heldCopy         // by part.Copy
+	copies   map[uint64]*heldCopy         // by part.Line
 	settling []chan struct{}              // see BeginSettling
 	remote   *remote                      // nil: there is no database
 	joining

@@ -22,6 +22,8 @@ type Kind struct {
 	GoesFirst bool
 	// GoesLast is for records that admit clients whom other kinds can keep out, see heldcopy.go.
 	GoesLast bool
+	// KeepsOut reports whether a change only takes access away, so that it need not wait for the end of a copy; nil: none does.
+	KeepsOut func(old, next Record) bool
 	// DecidesWithoutEarlier lets Decide pass over load balancers that have no store, because they never decide this.
 	DecidesWithoutEarlier bool
 	// Merge replaces rule 1. Its result must not depend on the order of records, or on repeats.
@@ -206,8 +208,7 @@ func (s *Store) mergeEncodedLocked(encoded []byte, from source) (sums []uint64, 
 		}
 		switch {
 		case from.origin != Loaded && !t.travels(from.origin == OtherSite):
-		case from.held != nil && !t.GoesFirst:
-			from.held.add(t, r)
+		case from.held != nil && from.held.takes(t, r):
 		default:
 			s.mergeLocked(t, r, from)
 		}

@@ -71,7 +71,10 @@ func NewBook(s *store.Store) *Book {
 	}
 	b.tagTable = s.Table(store.Kind{Name: "directory_tag", Reach: store.OneSite, GoesFirst: true, Changed: b.useTags})
 	b.formerNames = s.Table(store.Kind{Name: "former_name", Reach: store.OneSite, Merge: merge})
-	b.table = s.Table(store.Kind{Name: KindName, Changed: b.use, Merge: merge, Alias: func(r store.Record) string { return Orders(r.Value).Tenant() }})
+	b.table = s.Table(store.Kind{Name: KindName, Changed: b.use, Merge: merge, Alias: func(r store.Record) string { return Orders(r.Value).Tenant() },
+		KeepsOut: func(old, next store.Record) bool {
+			return (old.Value == "" || !Orders(old.Value).InEffect()) && Orders(next.Value).InEffect()
+		}})
 	b.addDeletions()
 	return b
 }
