@@ -53,7 +53,10 @@ func TestJSONBodies(t *testing.T) {
 	send := func(request, body, match string) *httptest.ResponseRecorder {
 		method, path, _ := strings.Cut(request, " ")
 		r, w := httptest.NewRequest(method, "/api/v1"+path, strings.NewReader(body)), httptest.NewRecorder()
-		r.Header = http.Header{"Authorization": {"Bearer 0123456789abcdef"}, "Content-Type": {"application/x-www-form-urlencoded"}, "If-Match": {match}}
+		r.Header = http.Header{"Authorization": {"Bearer 0123456789abcdef"}, "Content-Type": {"application/x-www-form-urlencoded"}}
+		if match != "" {
+			r.Header.Set("If-Match", match)
+		}
 		got = ""
 		handler.ServeHTTP(w, r)
 		return w
