@@ -124,7 +124,7 @@ func (v *Visit) removeOld() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range s.shardOf(old.hash).entries[old.key] {
-		if e == old || e.context == old.context && e.storedAt.Before(old.storedAt) && v.suits(e) {
+		if e == old || e.context == old.context && e.askedAt.Before(old.askedAt) && v.suits(e) {
 			s.removeLocked(e)
 		}
 	}
@@ -290,11 +290,11 @@ func (v *Visit) Replace(h *http1.Response) bool {
 	return true
 }
 
-// isGone reports whether an entry was purged or removed in another way than by a newer one.
+// isGone reports whether an entry was purged, or is removed and has no successor.
 func (s *Store) isGone(e *entry, since moment) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return e.place == nil && (!e.isReplaced || s.isOutdatedLocked(e, since))
+	return e.place == nil && (!slices.ContainsFunc(s.shardOf(e.hash).entries[e.key], e.sameVariant) || s.isOutdatedLocked(e, since))
 }
 
 // renew makes v.entry one with the headers of a 304 (RFC 9111, 3.2), and stores it if they allow this.
@@ -331,7 +331,7 @@ func (v *Visit) renew(update *http1.Response, now time.Time) {
 	}
 	if why = cmp.Or(why, varies, ofHead); why != none {
 		e.policy = policy{born: now}
-		v.Store.remove(old)
+		v.removeOld()
 		v.refuse(why, true, now)
 	} else {
 		e.vary = append(e.vary, old.vary...)

@@ -32,11 +32,14 @@ func (p page) ask() *Visit {
 	return look(p.T, p.Store, "a", "/", "")
 }
 
-func (p page) respond(v *Visit, status int, body string) Result {
+func (p page) respond(v *Visit, status int, body string, vary ...string) Result {
 	var h http1.Response
 	control := "no-store"
 	if status == 200 {
 		control = "max-age=60, stale-if-error=600"
+	}
+	for _, name := range vary {
+		control += "\r\nVary: " + name
 	}
 	new(http1.ResponseParser).Parse(&h, fmt.Appendf(nil, "HTTP/1.1 %d X\r\nCache-Control: %s\r\nTransfer-Encoding: chunked\r\n\r\n", status, control))
 	if !v.Replace(&h) && v.Receive(&h, len(h.Fields)) {
@@ -95,5 +98,28 @@ func TestWhatOutdatesAnEntry(t *testing.T) {
 		p.has("old")
 		p.respond(p.ask(), 200, strings.Repeat("x", 2<<20))
 		p.has("")
+	})
+}
+
+func TestSlowResponseHidesNoOtherVariant(t *testing.T) {
+	withPage(t, func(p page) {
+		slow := p.ask()
+		p.respond(p.ask(), 200, "new", "Origin")
+		p.respond(slow, 200, "old")
+		p.has("new")
+	})
+}
+
+func TestErrorAfterPageIsWithdrawn(t *testing.T) {
+	withPage(t, func(p page) {
+		p.respond(p.ask(), 200, "old")
+		time.Sleep(time.Minute)
+		failing := p.ask()
+		p.respond(p.ask(), 200, "new")
+		time.Sleep(time.Minute)
+		p.respond(p.ask(), 410, "")
+		if got := p.respond(failing, 503, ""); got != Expired {
+			p.Errorf("got %v", got)
+		}
 	})
 }

@@ -56,7 +56,7 @@ type Store struct {
 
 type shard struct {
 	mu      sync.RWMutex
-	entries map[string][]*entry // by key, the newest first
+	entries map[string][]*entry // by key, that of the latest request first
 	flights map[uint64]*flight
 	results [results]atomic.Uint64
 	_       [64]byte // keeps the locks in different cache lines
@@ -238,7 +238,6 @@ func (s *Store) put(e, old *entry, reserved int64, since moment) (why refusal) {
 	})
 	for _, other := range sh.entries[e.key] {
 		if other == old || !isLate && other.sameVariant(e) {
-			other.isReplaced = true
 			s.removeLocked(other)
 		}
 	}
@@ -270,7 +269,9 @@ func (s *Store) put(e, old *entry, reserved int64, since moment) (why refusal) {
 	if sh.entries == nil {
 		sh.entries = map[string][]*entry{}
 	}
-	sh.entries[e.key] = append([]*entry{e}, sh.entries[e.key]...)
+	all := append([]*entry{e}, sh.entries[e.key]...)
+	slices.SortStableFunc(all, func(a, b *entry) int { return b.askedAt.Compare(a.askedAt) })
+	sh.entries[e.key] = all
 	if s.sweeper == nil {
 		s.sweeper = time.AfterFunc(sweepEvery, s.sweep)
 	}
@@ -285,12 +286,6 @@ func leastUsed(all []*entry) *entry {
 		}
 	}
 	return all[len(all)-1]
-}
-
-func (s *Store) remove(e *entry) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.removeLocked(e)
 }
 
 func (s *Store) removeLocked(e *entry) {
