@@ -100,6 +100,8 @@ func (lb *loadBalancer) processWarnings() (list []problem.Problem) {
 	}
 	if err := lb.logging.auditError.Load(); err != nil && *err != nil && lb.logging.audit.Path() != "" {
 		list = append(list, problem.AuditLog.Sayf("the audit log loses lines: %v", *err))
+	} else if at := lb.logging.auditFullAt.Load(); at != nil && time.Since(*at) < time.Hour {
+		list = append(list, problem.AuditLog.Say("the audit log has lost lines in the last hour, because its disk or reader was too slow"))
 	}
 	return list
 }

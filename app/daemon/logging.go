@@ -24,13 +24,14 @@ import (
 // on a level that operators can change. It also adds them to the events and to
 // the audit log.
 type Logging struct {
-	out        zerolog.LevelWriter
-	level      atomic.Int32
-	events     *events.Log
-	audit      *journal.Writer
-	auditError atomic.Pointer[error]               // of the last write; points to nil: it succeeded
-	release    compat.Release                      // set before other goroutines log
-	hide       atomic.Pointer[func(string) string] // removes secrets; nil: there are none
+	out         zerolog.LevelWriter
+	level       atomic.Int32
+	events      *events.Log
+	audit       *journal.Writer
+	auditError  atomic.Pointer[error]               // of the last write; points to nil: it succeeded
+	auditFullAt atomic.Pointer[time.Time]           // when it last had no room for a line
+	release     compat.Release                      // set before other goroutines log
+	hide        atomic.Pointer[func(string) string] // removes secrets; nil: there are none
 }
 
 // hideSecrets removes secrets of the configuration from all later lines.
@@ -76,7 +77,9 @@ func (g *Logging) WriteLevel(level zerolog.Level, line []byte) (int, error) {
 	g.events.WriteLevel(level, p)
 	p = g.release.LogLine(p)
 	if level >= zerolog.InfoLevel && g.audit.Path() != "" {
-		g.audit.Append(0, p) // if it is full, it counts the lost lines
+		if !g.audit.Append(0, events.WithoutLongFields(p, journal.LineSizeMax)) {
+			g.auditFullAt.Store(new(time.Now()))
+		}
 		g.audit.FlushSoon()
 	}
 	if level < zerolog.Level(g.level.Load()) {

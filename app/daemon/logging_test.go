@@ -26,6 +26,13 @@ func TestWarningOfAuditLog(t *testing.T) {
 			t.Errorf("after %v: %s", err, got)
 		}
 	}
+	log := lb.logging.logger()
+	for range 1000 { // nothing writes them
+		log.Info().Str("list", strings.Repeat("x", 5000)).Msg("a change")
+	}
+	if got := fmt.Sprint(lb.processWarnings()); !strings.Contains(got, "the audit log has lost lines") {
+		t.Error(got)
+	}
 }
 
 func TestSecretOfDigitsLeavesNumbers(t *testing.T) {
@@ -50,7 +57,6 @@ func TestAuditLogIsPrompt(t *testing.T) {
 				t.Fatal(err)
 			}
 			commit()
-			synctest.Wait()
 		}
 		has := func(want string) {
 			t.Helper()
@@ -59,10 +65,13 @@ func TestAuditLogIsPrompt(t *testing.T) {
 				t.Errorf("%q is missing in %q", want, got)
 			}
 		}
+		synctest.Wait()
 		use(path)
 		log := g.logger()
 		log.Info().Msg("a change")
 		has("a change")
+		log.Info().Str("list", strings.Repeat("x", 40<<10)).Msg("a large change")
+		has("a large change")
 		use("")
 		has("this audit log ends")
 	})

@@ -48,7 +48,7 @@ func (e *Log) WriteLevel(level zerolog.Level, p []byte) (int, error) {
 	if level < zerolog.InfoLevel || level > zerolog.PanicLevel {
 		return len(p), nil
 	}
-	line := withoutLongFields(p)
+	line := WithoutLongFields(p, eventSizeMax)
 	if len(line) > eventSizeMax {
 		return len(p), nil
 	}
@@ -60,15 +60,15 @@ func (e *Log) WriteLevel(level zerolog.Level, p []byte) (int, error) {
 	return len(p), nil
 }
 
-// withoutLongFields returns a copy of a line. If that is too long for an event, only the log has its longest fields.
-func withoutLongFields(line []byte) []byte {
+// WithoutLongFields returns a copy of a log line. If it has over sizeMax bytes, the copy lacks its longest fields.
+func WithoutLongFields(line []byte, sizeMax int) []byte {
 	var fields map[string]json.RawMessage
-	if len(line) <= eventSizeMax || json.Unmarshal(line, &fields) != nil {
+	if len(line) <= sizeMax || json.Unmarshal(line, &fields) != nil {
 		return slices.Clone(line)
 	}
 	line = slices.Clone(line)
 	for name, value := range fields { // the order stays, for eventKind
-		if len(value) > eventSizeMax/4 {
+		if len(value) > sizeMax/4 {
 			line = bytes.Replace(line, fmt.Appendf(nil, ",%q:%s", name, value), nil, 1)
 		}
 	}

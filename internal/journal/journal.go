@@ -328,8 +328,12 @@ func (w *Writer) writeLoop(ctx context.Context, report func(error)) {
 		case <-tick.C:
 			w.writeAll(report)
 		case <-w.flushDue:
-			w.writeAll(report) // earlier lines belong to the old file
-			w.switchFile()
+			w.mu.Lock()
+			switches := w.hasNext
+			w.mu.Unlock()
+			if w.writeAll(report); switches { // earlier lines belong to the old file
+				w.switchFile()
+			}
 		case <-ctx.Done():
 			w.writeAll(report)
 			w.switchFile()
@@ -380,9 +384,10 @@ func (w *Writer) writeQueuedBuffers(report func(error)) {
 
 // writeBuffer writes b. It counts the lines that could not be written as lost.
 func (w *Writer) writeBuffer(b []byte, report func(error)) {
-	w.mu.Lock()
+	if w.current.file == nil { // only this goroutine changes it
+		w.switchFile()
+	}
 	to := w.current
-	w.mu.Unlock()
 	if to.file == nil || len(b) == 0 {
 		return
 	}
