@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"jetway/internal/loop"
 )
 
 // ListKind is the name of the list in the store.
@@ -321,6 +323,8 @@ func (s *Store) Stop(ctx context.Context, handOver func(ctx context.Context, hei
 	}
 	heirName, err := s.leaveToPeer(ctx, r, handOver)
 	if heirName == "" && err != nil { // its folder may end with it, so peers that have just failed get another try
+		for s.isCopyingWithPeer() && loop.Pause(ctx, reconnectEvery) {
+		}
 		if r = s.Ask(ctx, Question{Topic: topicConfigured, Body: []byte(s.node), only: s.connected()}); mustStay(r) {
 			return ""
 		}
@@ -341,6 +345,17 @@ func (s *Store) Stop(ctx context.Context, handOver func(ctx context.Context, hei
 		s.opts.Log.Warn().Err(err).Msg("cannot hand over to a peer; only the folder for state has the usage of this load balancer")
 	}
 	return heirName
+}
+
+// isCopyingWithPeer reports whether an exchange that is too long for a question makes progress, and no database can be the heir.
+func (s *Store) isCopyingWithPeer() bool {
+	contacts, hasDatabase := s.contacts(), s.HasDatabase()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !hasDatabase && slices.ContainsFunc(contacts, func(c Contact) bool {
+		l := s.linkLocked(c)
+		return c.Path == Peer && !c.IsSelf && c.Problem == "" && !l.inStep && time.Since(l.repliedAt) < 2*askTimeout
+	})
 }
 
 // mustStay reports whether a configuration names this load balancer, or an earlier release would miss it.

@@ -403,3 +403,18 @@ func TestReturnThatOnlyGossipSees(t *testing.T) {
 	f(store.Contact{Node: "b-1"}, false) // gossip has not given it up yet
 	f(store.Contact{IsDown: true}, true) // a firewall can refuse too
 }
+
+func TestStopAwaitsSlowCopy(t *testing.T) {
+	scene(t, false, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+		const count = 100
+		w.Distance.Store(int64(500 * time.Millisecond))
+		for i := range count {
+			of(b.Process).orders.Take(store.Here, store.Record{Key: fmt.Sprint(i), Version: store.Version{Number: time.Now().UnixMilli()}, Value: strings.Repeat("x", 50<<10)})
+		}
+		began := time.Now()
+		heir := b.Process.Store.Stop(t.Context(), func(context.Context, string) error { return nil })
+		if got := of(a.Process).orders.Len(); heir != "a" || got != count || time.Since(began) < 7*time.Second {
+			t.Errorf("after %v, the heir %q has %d orders", time.Since(began), heir, got)
+		}
+	})
+}

@@ -164,6 +164,7 @@ type link struct {
 	isBusy     bool // Run is exchanging changes with it
 	failed     bool
 	triedAt    time.Time
+	repliedAt  time.Time
 	failedAt   time.Time // for the first time in a row
 }
 
@@ -227,7 +228,7 @@ func (s *Store) call(ctx context.Context, c Contact, l *link, m *message) (reply
 	isSelf := reply.Node == s.node && c.Path != Process
 	s.mu.Lock()
 	l.node, l.name, l.isSelf, l.isJoined, l.isEarlier = reply.Node, reply.Name, isSelf, reply.Joined && !isSelf, false
-	l.lacks, l.unreached = reply.Lacks, reply.Unreached
+	l.lacks, l.unreached, l.repliedAt = reply.Lacks, reply.Unreached, time.Now()
 	s.mu.Unlock()
 	if isSelf {
 		return nil, errSelf
