@@ -17,7 +17,8 @@ import (
 func tenantsRemove() *cobra.Command {
 	c := &cobra.Command{Use: "remove NAME", Short: "Delete a tenant", Long: `Deletes a tenant on all load balancers, with its keys, hosts, certificates,
 sessions, cached responses, orders and figures. Its usage and its revoked keys
-stay. A later tenant with its name inherits nothing.
+stay. A later tenant with its name inherits only what the configuration has for
+this name, such as a plan or a password.
 
 In a CSV file its line stays as a comment, so that no other tenant gets its ID.
 If Jetway does not run, it deletes the rest at its start. From a YAML file, a

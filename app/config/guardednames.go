@@ -2,6 +2,7 @@ package config
 
 import (
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +18,7 @@ type nameGuard struct {
 	service    string
 	host, path string // with {tenant} in place of the name
 	isFolder   bool
+	hostRegex  *regexp.Regexp            // of a rule; host is then one that it matches
 	isLostAt   func(pattern string) bool // only for a host pattern of a cluster
 }
 
@@ -42,8 +44,7 @@ func (c *Config) guardsOf(cl *balancer.ClusterConfig) (list []nameGuard) {
 	filters := c.filters[cl.Key]
 	for i := range filters.Rules {
 		if r := &filters.Rules[i]; r.IgnoresCase() {
-			m := &r.Match
-			list = append(list, nameGuard{service: cl.Service, host: hostOfRule(r), path: strings.ToLower(m.Path+m.Folder()) + m.Regex, isFolder: m.Path+m.Regex == ""})
+			list = append(list, c.guardsOfRule(&r.Match, cl.Service)...)
 		}
 	}
 	if len(list)+len(GuardKeys(&filters))+len(cl.AllowFrom)+len(cl.Listeners) == 0 {
@@ -98,9 +99,26 @@ func (c *Config) guardsAlike(old, next *balancer.ClusterConfig) bool {
 		slices.EqualFunc(proofsIn(old.Service), proofsIn(next.Service), func(a, b tenant.Rule) bool { return reflect.DeepEqual(a, b) })
 }
 
-func hostOfRule(r *filter.Rule) string {
-	host, _, _ := strings.Cut(strings.ToLower(r.Match.Headers["host"]), ":")
-	return strings.TrimSuffix(host, ".")
+// guardsOfRule returns where a rule applies. Each word in a regular expression for Host can be the name of a tenant.
+func (c *Config) guardsOfRule(m *filter.Match, service string) []nameGuard {
+	host, _, _ := strings.Cut(strings.ToLower(m.Headers["host"]), ":")
+	g := nameGuard{service: service, host: strings.TrimSuffix(host, "."), path: strings.ToLower(m.Path+m.Folder()) + m.Regex, isFolder: m.Path+m.Regex == ""}
+	list, expr := []nameGuard{g}, m.HeaderRegexes["host"]
+	if expr == "" {
+		return list
+	}
+	if g.hostRegex, _ = regexp.Compile("(?i)" + expr); g.hostRegex == nil { // the decoder reports it
+		return list
+	}
+	plain := strings.NewReplacer(`\-`, "-", `\b`, " ", `\A`, " ").Replace(expr)
+	for _, word := range regexp.MustCompile(`[\w-]+`).FindAllString(strings.ToLower(plain), -1) {
+		for _, identify := range c.identifyIn(service) {
+			if g.host = strings.Replace(strings.ToLower(identify.Host), "{tenant}", word, 1); g.host != "" && g.hostRegex.MatchString(g.host) {
+				list = append(list, g)
+			}
+		}
+	}
+	return list
 }
 
 func (c *Config) identifyIn(service string) []tenant.Rule {
@@ -116,11 +134,13 @@ func (d *decoder) checkLoginByHost(c *Config, r *filter.Rule, service string) {
 	if !r.IgnoresCase() || c.Tenants.Directory.Kind() == "none" {
 		return
 	}
-	for _, identify := range c.identifyIn(service) {
-		g := nameGuard{host: hostOfRule(r)}
-		if name := g.cutName(&identify); tenant.ValidName(name) {
-			d.warn(d.at(r), "the rule guards only this Host, so a tenant "+name+" would be open at any own host", "a rule for a plan that lists the tenant, or a service for this host")
-			return
+	for _, whole := range c.guardsOfRule(&r.Match, service) {
+		for _, identify := range c.identifyIn(service) {
+			g := nameGuard{host: whole.host}
+			if name := g.cutName(&identify); tenant.ValidName(name) {
+				d.warn(d.at(r), "the rule guards only this Host, so a tenant "+name+" would be open at any own host", "a rule for a plan that lists the tenant, or a service for this host")
+				return
+			}
 		}
 	}
 }
@@ -145,6 +165,9 @@ func (g *nameGuard) cutName(r *tenant.Rule) (name string) {
 // LostBy returns a service in which a rename leaves a guarded path without any guard; empty: there is none.
 func (all GuardedNames) LostBy(old, next string) (service string) {
 	for _, was := range all[old] {
+		if was.hostRegex != nil && strings.Contains(was.host, "{tenant}") && was.hostRegex.MatchString(strings.Replace(was.host, "{tenant}", next, 1)) {
+			continue
+		}
 		if isRule := was.isLostAt == nil; isRule && !slices.ContainsFunc(all[next], was.isCoveredBy) ||
 			!isRule && was.isLostAt(strings.Replace(was.host+was.path, "{tenant}", next, 1)) {
 			return was.service

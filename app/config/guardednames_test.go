@@ -7,7 +7,8 @@ import (
 )
 
 func TestLoginByHostOfTenant(t *testing.T) {
-	for condition, warns := range map[string]bool{"headers: {Host: acme.a.test}": true, "headers: {Host: a.test}": false, "plans: [p]": false} {
+	for condition, warns := range map[string]bool{"headers: {Host: acme.a.test}": true, "headers: {Host: a.test}": false, "plans: [p]": false,
+		`headers_regex: {Host: '^acme\.'}`: true, `headers_regex: {Host: '^a\.test$'}`: false} {
 		c, err := loadWith(t, `tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: tenants.csv}, plans: {p: {tenants: [acme]}}}
 services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"], rules: [{basic_auth: users.htpasswd, `+condition+"}]}}\n")
 		if err != nil {
@@ -45,6 +46,9 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, own: {m
 	f("hosts: [acme.a.test], rules: [{path_prefix: /admin, respond: 403}]", "own")
 	f("hosts: [acme.a.test, apex.a.test], basic_auth: users.htpasswd", "")
 	f("hosts: [acme.a.test, apex.a.test], rules: [{headers: {Host: acme.a.test.}, respond: 403}]", "own")
+	for expr, want := range map[string]string{`^acme\.a\.test$`: "own", `\bACME\b`: "own", `^(acme|apex)\.`: "", `^(acme|ap.*)\.`: "", `\.a\.test$`: ""} {
+		f("hosts: [acme.a.test, apex.a.test], rules: [{headers_regex: {Host: '"+expr+"'}, respond: 403}]", want)
+	}
 }
 
 // TestRenameBetweenEqualRules: both services have the same settings, but these mean something else.
