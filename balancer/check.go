@@ -41,6 +41,8 @@ type CheckTarget struct {
 	// is one.
 	FailingEndpoint  *Endpoint
 	KnownGoodRequest *KnownGoodRequest
+	// OfOtherTenant counts if KnownGoodRequest fails. It is nil if the requests of several tenants have failed.
+	OfOtherTenant *KnownGoodRequest
 
 	cluster *ClusterState
 }
@@ -134,7 +136,10 @@ func (c *Check) Target() CheckTarget {
 	}
 	t := c.target
 	if t.FailingEndpoint = c.failingEndpoint; t.FailingEndpoint != nil {
-		t.KnownGoodRequest = u.knownGoodRequests[t.FailingEndpoint]
+		known := u.knownGoodRequests[t.FailingEndpoint]
+		if t.KnownGoodRequest = known.latest; !u.failureStreak.tenants.atLeastTwo() {
+			t.OfOtherTenant = known.ofOtherTenant
+		}
 	}
 	return t
 }

@@ -54,16 +54,19 @@ func (r *request) appendAllowances(b []byte) []byte {
 	}
 	b = append(b, "RateLimit-Policy:"...)
 	for _, a := range list {
-		b = strconv.AppendInt(append(a.appendName(b), ";q="...), a.limit, 10)
+		b = strconv.AppendInt(append(a.appendName(b), ";q="...), min(a.limit, fieldIntegerMax), 10)
 		b = append(strconv.AppendInt(append(append(b, a.unit...), ";w="...), a.window, 10), ',')
 	}
 	b = append(b[:len(b)-1], "\r\nRateLimit:"...)
 	for _, a := range list {
-		b = strconv.AppendInt(append(a.appendName(b), ";r="...), a.left, 10)
+		b = strconv.AppendInt(append(a.appendName(b), ";r="...), min(a.left, fieldIntegerMax), 10)
 		b = append(strconv.AppendInt(append(b, ";t="...), a.wait, 10), ',')
 	}
 	return append(b[:len(b)-1], "\r\n"...)
 }
+
+// fieldIntegerMax is the largest number that parsers of such fields accept (RFC 9651).
+const fieldIntegerMax = 999_999_999_999_999
 
 // appendQuotaAllowance appends the requests of a quota, or else its bytes. The fields have no unit for time at members.
 func (r *request) appendQuotaAllowance(list []allowance, name string, q *tenant.Quota, used meter.Use, date int32) []allowance {
