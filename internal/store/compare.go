@@ -73,6 +73,9 @@ func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, 
 	if m.Sums, m.Most = s.checksums(p); c.at.run == 0 && s.Waiting() {
 		m.Most = 1 // requests wait for a copy only after its first reply, so that one must be quick
 	}
+	if m.Part.Ends {
+		m.Change, m.records = c.at.got, s.appendLate(m.records, c.at.sent, c.at.run, p.far)
+	}
 	reply, err := s.call(ctx, c.with, c.link, m)
 	switch {
 	case err != nil:
@@ -105,6 +108,15 @@ func (s *Store) answerComparison(m, reply *message, far bool) {
 		}
 	}
 	reply.records = s.appendShards(s.first(far), reply.Shards, p, nil)
+	if m.Part.Ends {
+		reply.records = s.appendLate(reply.records, m.Change, m.Run, far)
+	}
+}
+
+// appendLate adds the first changes since a copy began. Its later shards have some of them, which can depend on those that it has missed.
+func (s *Store) appendLate(records []byte, after, run uint64, far bool) []byte {
+	late, _, _ := s.changesAfter(after, run, far) // all follow as changes in any case
+	return append(records, late...)
 }
 
 // first encodes the records that are on, of the kinds with GoesFirst.

@@ -77,3 +77,29 @@ func TestBrokenCopyChangesNothing(t *testing.T) {
 		}
 	})
 }
+
+// TestCopyHasOrdersOfItsOwnTime: both sides give orders and then add tenants while they compare.
+func TestCopyHasOrdersOfItsOwnTime(t *testing.T) {
+	scene(t, true, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+		w.Distance.Store(int64(100 * time.Millisecond))
+		for round := range 30 {
+			w.Upgrade(b.Process)
+			w.Heal()
+			for i := range 2 * round {
+				for _, h := range w.Hosts {
+					r := store.Record{Key: fmt.Sprint(h.Name, round, "-", i), Version: store.Version{Number: 1}}
+					of(h.Process).orders.Take(store.Here, r)
+					of(h.Process).ids.Take(store.Here, r)
+				}
+				time.Sleep(51 * time.Millisecond)
+			}
+			w.Isolate(b)
+			time.Sleep(time.Minute)
+			for _, h := range w.Hosts {
+				if orders, ids := of(h.Process).orders.Len(), of(h.Process).ids.Len(); orders < ids {
+					t.Fatalf("round %d: %s has %d orders for %d tenants", round, h.Name, orders, ids)
+				}
+			}
+		}
+	})
+}
