@@ -64,6 +64,9 @@ func (s *Server) changeCertificate(change func(ctx context.Context, host string)
 		}
 		round := s.deps.Certificates.Confirm(r.Context(), host)
 		v.Head = order.Head{SchemaVersion: SchemaVersion, Notes: round.Notes(), Lacking: round.Lacking(), NotInDatabase: round.NotInDatabase != ""}
+		if len(v.Lacking) > 0 && strings.HasSuffix(r.URL.Path, "/revoke") {
+			v.Notes = append(v.Notes, "repeat this when all load balancers are back, because they can have a later certificate")
+		}
 		respondJSON(w, http.StatusOK, v)
 	}
 }

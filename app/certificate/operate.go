@@ -82,6 +82,9 @@ func (m *Manager) list(withValid bool) (list []Status) {
 		if i := r.Issued; i != nil {
 			renewAt := i.renewAt()
 			v.Source, v.NotAfter, v.RenewAt = authorityName(i.Directory), &i.notAfter, &renewAt
+			if v.State != Valid {
+				v.Error = cmp.Or(v.Error, m.waiting.get())
+			}
 		} else {
 			v.Error = cmp.Or(v.Error, m.waiting.get(), "it is being ordered")
 		}
@@ -187,8 +190,8 @@ func (m *Manager) Revoke(ctx context.Context, host string) error {
 }
 
 // revoke tells the authority of a certificate.
-func (s *settings) revoke(ctx context.Context, i *issued) error {
-	cfg := *s.Config
+func (c *Config) revoke(ctx context.Context, i *issued) error {
+	cfg := *c
 	cfg.Directory = i.Directory
 	a, err := newAuthority(&cfg)
 	if err != nil {

@@ -229,7 +229,7 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	}
 	now := m.store.get(host)
 	pending = cmp.Or(now.Order, pending)
-	if now.overtakes(&before) || pending != nil && pending.URL != o.Location { // of two leaders, only one completes its order
+	if now.overtakes(&before) || pending != nil && (pending.URL != o.Location || now.distrusts(pending)) { // of two leaders, only one completes its order
 		return errDoneElsewhere
 	} else if pending == nil { // a peer has changed the record
 		return errors.New("the order was removed while the authority checked the host")
@@ -267,8 +267,9 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 		next.RenewAt = advice.SelectedTime
 		m.planAdvice(host, advice.RetryAfter)
 	}
+	isDistrusted := false
 	m.store.update(host, func(r *record) {
-		if before.OnDemand && !r.OnDemand { // its tenant is deleted
+		if isDistrusted = r.distrusts(pending); isDistrusted || before.OnDemand && !r.OnDemand { // the latter: its tenant is deleted
 			return
 		}
 		if r.Issued != nil && r.Issued.Directory == next.Directory {
@@ -284,6 +285,9 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 			r.RetryAt = now.Add(time.Hour).UTC()
 		}
 	})
+	if isDistrusted {
+		return cmp.Or(a.cfg.revoke(ctx, next), errDoneElsewhere)
+	}
 	if err := m.save(); err != nil {
 		m.log.Warn().Err(err).Str("host", host).Msg("cannot save the new certificate; trying again")
 	}
@@ -294,7 +298,7 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 // openOrder continues the order of a host, or begins a new one.
 func (m *Manager) openOrder(ctx context.Context, a *authority, account acme.Account, host string) (acme.Order, error) {
 	r := m.store.get(host)
-	if r.Order != nil && r.Order.Directory == a.cfg.Directory {
+	if r.Order != nil && r.Order.Directory == a.cfg.Directory && !r.distrusts(r.Order) {
 		o, err := a.client.GetOrder(ctx, account, acme.Order{Location: r.Order.URL})
 		if o.Location = r.Order.URL; err == nil && o.Status != acme.StatusInvalid {
 			return o, nil
@@ -330,7 +334,7 @@ func (m *Manager) openOrder(ctx context.Context, a *authority, account acme.Acco
 	}
 	m.store.update(host, func(now *record) {
 		if !now.overtakes(&r) && (now.Order == nil || r.Order != nil && now.Order.URL == r.Order.URL) { // another leader can have been faster
-			now.Order = &order{Directory: a.cfg.Directory, URL: o.Location, Key: key}
+			now.Order = &order{Directory: a.cfg.Directory, URL: o.Location, Key: key, AfterRevocation: now.revocation()}
 		}
 	})
 	if now := m.store.get(host).Order; now == nil || now.URL != o.Location {

@@ -238,6 +238,7 @@ func TestSpentOrder(t *testing.T) {
 				i.Directory, i.Revoked = s.Directory, true
 				change(i)
 			})
+			r.Order.AfterRevocation = r.revocation()
 		})
 		m.attempt(t.Context(), s, "a.de")
 		if r := m.store.get("a.de"); r.Issued.Revoked == isUsed || r.Order != nil || r.Failures != 0 {
@@ -249,4 +250,36 @@ func TestSpentOrder(t *testing.T) {
 	f("an earlier one", func(i *issued) { i.der, i.notBefore = other.der, i.notBefore.Add(time.Hour) }, false)
 	f("one that begins at the same time", func(i *issued) { i.der = other.der }, false)
 	f("a later one", func(i *issued) { i.der, i.notBefore = other.der, i.notBefore.Add(-time.Hour) }, true)
+}
+
+// TestRevocationEndsEarlierOrder: its key was in the same folder as the revoked one.
+func TestRevocationEndsEarlierOrder(t *testing.T) {
+	for _, during := range []string{"/account", "/earlier", "/certificate"} {
+		next := issue(t, "a.de", 91)
+		var m *Manager
+		m, s := fakeAuthority(t, Config{}, func(w http.ResponseWriter, path, _ string) {
+			if path == during {
+				m.store.update("a.de", func(r *record) { r.changeIssued(func(i *issued) { i.Revoked = true }) })
+			}
+			switch {
+			case path == "/certificate":
+				w.Header().Set("Content-Type", "application/pem-certificate-chain")
+				pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: []byte(next.der)})
+			case strings.HasPrefix(path, "/advice"):
+				io.WriteString(w, `{"suggestedWindow": {"start": "2100-01-01T00:00:00Z", "end": "2100-01-02T00:00:00Z"}}`)
+			default:
+				fmt.Fprintf(w, `{"status": "valid", "certificate": "%s/certificate"}`, strings.TrimSuffix(w.Header().Get("Location"), "/location"))
+			}
+		})
+		base, _, _ := strings.Cut(s.Directory, "/dir")
+		m.store.update("a.de", func(r *record) {
+			r.Order = &order{Directory: s.Directory, URL: base + "/earlier", Key: []byte(next.key)}
+			r.changeIssued(func(i *issued) { i.notBefore = i.notBefore.Add(-100 * 24 * time.Hour) })
+		})
+		m.attempt(t.Context(), s, "a.de")
+		m.attempt(t.Context(), s, "a.de")
+		if r := m.store.get("a.de"); r.Issued.key == next.key || r.Order == nil || string(r.Order.Key) == next.key || r.distrusts(r.Order) {
+			t.Errorf("revoked during %s: %+v", during, r.progress)
+		}
+	}
 }

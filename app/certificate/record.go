@@ -10,6 +10,7 @@ import (
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"math"
@@ -123,6 +124,21 @@ type order struct {
 	// KeyDigest is what the certificate for a challenge of type tls-alpn-01 has;
 	// empty: there is no such challenge now.
 	KeyDigest []byte `json:"KeyDigest,omitempty"`
+	// AfterRevocation is the result of record.revocation when Key was made.
+	AfterRevocation string `json:"AfterRevocation,omitempty"`
+}
+
+// revocation names the certificate if it is revoked; empty: it is not.
+func (r *record) revocation() string {
+	if r.Issued == nil || !r.Issued.Revoked {
+		return ""
+	}
+	return hex.EncodeToString([]byte(keyOf(r.Issued.der)))
+}
+
+// distrusts reports whether the key of an order was stored beside one that is revoked since. Others can have both.
+func (r *record) distrusts(o *order) bool {
+	return r.revocation() != "" && o.AfterRevocation != r.revocation()
 }
 
 // chainMax limits the certificates of a chain.
