@@ -41,8 +41,6 @@ type CheckTarget struct {
 	// is one.
 	FailingEndpoint  *Endpoint
 	KnownGoodRequest *KnownGoodRequest
-	// OfOtherTenant counts if KnownGoodRequest fails. It is nil if the requests of several tenants have failed.
-	OfOtherTenant *KnownGoodRequest
 
 	cluster *ClusterState
 }
@@ -136,10 +134,7 @@ func (c *Check) Target() CheckTarget {
 	}
 	t := c.target
 	if t.FailingEndpoint = c.failingEndpoint; t.FailingEndpoint != nil {
-		known := u.knownGoodRequests[t.FailingEndpoint]
-		if t.KnownGoodRequest = known.latest; !u.failureStreak.tenants.atLeastTwo() {
-			t.OfOtherTenant = known.ofOtherTenant
-		}
+		t.KnownGoodRequest = u.knownGoodRequests[t.FailingEndpoint]
 	}
 	return t
 }

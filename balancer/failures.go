@@ -223,11 +223,7 @@ type KnownGoodRequest struct {
 	// Headers has the lines for client and tenant, and those of request_headers. Without them, the member could take a
 	// stranger's request for one from its own network, or act for all tenants.
 	Headers string
-	Tenant  tenant.ID // 0: it is of none in the directory
 }
-
-// knownGood has the latest such request at a port, and the latest one of another tenant. They are immutable, and can be nil.
-type knownGood struct{ latest, ofOtherTenant *KnownGoodRequest }
 
 // RememberRequest stores a request that the member has responded to. Call it
 // when RecordResponseHeaders returns true.
@@ -235,19 +231,14 @@ func (e *Endpoint) RememberRequest(good KnownGoodRequest) {
 	u := e.Upstream
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	known := u.knownGoodRequests[e]
-	if known.latest != nil && *known.latest == good {
+	if w := u.knownGoodRequests[e]; w != nil && *w == good {
 		return
 	}
 	if !slices.Contains(u.Endpoints(), e) { // a check would repeat it with the settings from before a reload
 		return
 	}
 	if u.knownGoodRequests == nil {
-		u.knownGoodRequests = map[*Endpoint]knownGood{}
+		u.knownGoodRequests = map[*Endpoint]*KnownGoodRequest{}
 	}
-	if known.latest != nil && known.latest.Tenant != good.Tenant && known.latest.Tenant != 0 { // others can be static pages
-		known.ofOtherTenant = known.latest
-	}
-	known.latest = &good
-	u.knownGoodRequests[e] = known
+	u.knownGoodRequests[e] = &good
 }

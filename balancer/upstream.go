@@ -67,12 +67,12 @@ type Upstream struct {
 	checks                []*Check   // by sub-domain; nil: no check
 	ejection              ejectionState
 	failureStreak         failureStreak
-	brokenTenants         map[uint64]bool // see RecordBroken; the keys are those of RequestOrigin.Tenant
-	brokenOnPeers         []uint64        // the same for requests of peers
-	brokenAt              int64           // when it last broke one of their requests
-	knownGoodRequests     map[*Endpoint]knownGood
-	keptInServiceAt       int64 // when it last stayed in service although requests failed
-	keptInServiceLoggedAt int64 // when this was last logged
+	brokenTenants         map[uint64]bool                 // see RecordBroken; the keys are those of RequestOrigin.Tenant
+	brokenOnPeers         []uint64                        // the same for requests of peers
+	brokenAt              int64                           // when it last broke one of their requests
+	knownGoodRequests     map[*Endpoint]*KnownGoodRequest // the latest one of each port; they are immutable
+	keptInServiceAt       int64                           // when it last stayed in service although requests failed
+	keptInServiceLoggedAt int64                           // when this was last logged
 }
 
 // upstreamKey identifies an Upstream. If a part of it changes, the member gets
@@ -227,7 +227,7 @@ func (u *Upstream) keepEndpointsLocked(used map[*Endpoint]bool) {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	maps.DeleteFunc(u.knownGoodRequests, func(e *Endpoint, _ knownGood) bool { return isUnused(e) })
+	maps.DeleteFunc(u.knownGoodRequests, func(e *Endpoint, _ *KnownGoodRequest) bool { return isUnused(e) })
 	for _, c := range u.checks {
 		if c != nil && isUnused(c.failingEndpoint) {
 			c.failingEndpoint = nil

@@ -419,7 +419,7 @@ func TestHealthCheckRepeatsWhatTheMemberGot(t *testing.T) {
 	client, role, public := "X-Forwarded-For: 127.0.0.1\r\n", "X-Role: guest\r\n", filter.NewPath{Prefix: "/public"}
 	f(200, "/reset?a", public, balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/reset", Headers: client + role})
 	f(200, "/reset?a", filter.NewPath{Full: "/index.php?public=1"}, balancer.KnownGoodRequest{Host: "inner.test", Path: "/index.php?public=1", Headers: client + role})
-	f(200, "/t/acme/reset", public, balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/t/acme/reset", Headers: client + "X-Tenant-Name: acme\r\n" + role, Tenant: 42})
+	f(200, "/t/acme/reset", public, balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/t/acme/reset", Headers: client + "X-Tenant-Name: acme\r\n" + role})
 	for _, status := range []int{302, 304, 401, 403, 404} {
 		f(status, "/reset", public, balancer.KnownGoodRequest{})
 	}

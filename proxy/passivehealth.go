@@ -93,7 +93,7 @@ func (r *request) forCheck() balancer.KnownGoodRequest {
 			lines = append(lines, f.Line...)
 		}
 	}
-	return balancer.KnownGoodRequest{Host: string(r.hostForMember()), Path: string(r.filters.Target(r.head.Path)), Headers: string(r.filters.EditRepetition(lines)), Tenant: r.decision.Tenant.ID}
+	return balancer.KnownGoodRequest{Host: string(r.hostForMember()), Path: string(r.filters.Target(r.head.Path)), Headers: string(r.filters.EditRepetition(lines))}
 }
 
 // reportComplete reports a response to the balancer that is complete for the client.

@@ -244,11 +244,7 @@ func (p *Prober) runCheck(ctx context.Context, j *job, target balancer.CheckTarg
 		return
 	}
 	if r.TestedFailingEndpoint = target.FailingEndpoint != nil; r.TestedFailingEndpoint && r.Err == nil && target.KnownGoodRequest != nil {
-		repeat := func() error { return p.repeatRequest(ctx, j, &target) }
-		if r.KnownGoodRequestErr = unlessPaused(target.Health.Timeout, repeat); r.KnownGoodRequestErr != nil && target.OfOtherTenant != nil {
-			target.KnownGoodRequest = target.OfOtherTenant
-			r.KnownGoodRequestErr = unlessPaused(target.Health.Timeout, repeat)
-		}
+		r.KnownGoodRequestErr = unlessPaused(target.Health.Timeout, func() error { return p.repeatRequest(ctx, j, &target) })
 	}
 	p.sent.Add(1)
 	if r.Err != nil {

@@ -548,30 +548,3 @@ func TestMemberThatRefusesOtherNames(t *testing.T) {
 		}
 	}
 }
-
-func TestBrokenTenantEjectsNoMember(t *testing.T) {
-	t.Parallel()
-	member := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/broken" {
-			panic(http.ErrAbortHandler)
-		}
-	}))
-	defer member.Close()
-	for failingTenants, want := range map[uint64]string{1: balancer.StateUp, 2: balancer.StateEjected} {
-		h := standard(balancer.CheckTCP)
-		h.Interval, h.Timeout = time.Hour, harness.ClientTimeout
-		s := newSite(t, h, nil)
-		s.SetMembers([]balancer.Member{at(t, member.URL)})
-		s.await(t, balancer.StateUp, "")
-		v, e, now := s.route(t).View, s.Table().Upstreams()[0].Endpoints()[0], time.Now().UnixNano()
-		e.RememberRequest(balancer.KnownGoodRequest{Host: "b.test", Path: "/", Tenant: 2})
-		e.RememberRequest(balancer.KnownGoodRequest{Host: "a.test", Path: "/broken", Tenant: 1})
-		for i := range uint64(5) {
-			v.RecordBrokenAttempt(e, balancer.RequestOrigin{Client: 1, Tenant: 1 + i%failingTenants, Path: 1}, now, now, "closed")
-		}
-		harness.Eventually(t, "a check decides", func() bool { return e.HasAvoidingClients() || s.status().State != balancer.StateUp })
-		if got := s.status(); got.State != want {
-			t.Errorf("%d tenants: %+v", failingTenants, got)
-		}
-	}
-}
