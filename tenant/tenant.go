@@ -117,7 +117,8 @@ type Config struct {
 	RefuseUnknown bool `key:"unknown" words:"default,refuse"`
 	// all requests without a known tenant [share](sharing.md) a busy cluster like one tenant with this weight
 	UnknownWeight int `key:"unknown_weight" default:"1" min:"1" max:"1000"`
-	// tenants that only some sites may serve, see [residency](placement.md#residency)
+	// tenants that only some sites may serve, see [residency](placement.md#residency). Moves and cutovers do not check where a domain has members. To change a
+	// tenant's site, pause it, copy its data, change its plan and resume it
 	Residency []Residency `key:"residency"`
 	// responses for tenants that are not active, see [states](placement.md#states)
 	States StatesConfig `key:"states"`

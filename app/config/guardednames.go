@@ -14,12 +14,16 @@ import (
 // GuardedNames has the rules and host patterns that keep clients out and have a tenant in their path or host, by its name. They do not follow a rename.
 type GuardedNames map[string][]nameGuard
 
+// AnyName is the key of the guards whose regular expression decides for which names they are.
+const AnyName = "*"
+
 type nameGuard struct {
-	service    string
-	host, path string // with {tenant} in place of the name
-	isFolder   bool
-	hostRegex  *regexp.Regexp            // of a rule; host is then one that it matches
-	isLostAt   func(pattern string) bool // only for a host pattern of a cluster
+	service              string
+	host, path           string // with {tenant} in place of the name
+	isFolder             bool
+	hostRegex, pathRegex string
+	isFor                func(name string) bool    // only under AnyName
+	isLostAt             func(pattern string) bool // only for a host pattern of a cluster
 }
 
 // GuardedNames returns those of all services.
@@ -30,7 +34,10 @@ func (c *Config) GuardedNames() GuardedNames {
 		for _, whole := range c.guardsOf(&c.Clusters[i]) {
 			for k := range identify {
 				g := whole
-				if name := g.cutName(&identify[k]); tenant.ValidName(name) {
+				name := g.cutName(&identify[k])
+				if g.useRegex(&identify[k], name); g.isFor != nil {
+					all[AnyName] = append(all[AnyName], g)
+				} else if tenant.ValidName(name) {
 					all[name] = append(all[name], g)
 				}
 			}
@@ -44,7 +51,9 @@ func (c *Config) guardsOf(cl *balancer.ClusterConfig) (list []nameGuard) {
 	filters := c.filters[cl.Key]
 	for i := range filters.Rules {
 		if r := &filters.Rules[i]; r.IgnoresCase() {
-			list = append(list, c.guardsOfRule(&r.Match, cl.Service)...)
+			m := &r.Match
+			list = append(list, nameGuard{service: cl.Service, host: hostOfRule(r), path: strings.ToLower(m.Path+m.Folder()) + strings.TrimPrefix(strings.TrimPrefix(m.Regex, "(?i)"), "^"),
+				isFolder: m.Path+m.Regex == "", hostRegex: m.HeaderRegexes["host"], pathRegex: m.Regex})
 		}
 	}
 	if len(list)+len(GuardKeys(&filters))+len(cl.AllowFrom)+len(cl.Listeners) == 0 {
@@ -99,26 +108,9 @@ func (c *Config) guardsAlike(old, next *balancer.ClusterConfig) bool {
 		slices.EqualFunc(proofsIn(old.Service), proofsIn(next.Service), func(a, b tenant.Rule) bool { return reflect.DeepEqual(a, b) })
 }
 
-// guardsOfRule returns where a rule applies. Each word in a regular expression for Host can be the name of a tenant.
-func (c *Config) guardsOfRule(m *filter.Match, service string) []nameGuard {
-	host, _, _ := strings.Cut(strings.ToLower(m.Headers["host"]), ":")
-	g := nameGuard{service: service, host: strings.TrimSuffix(host, "."), path: strings.ToLower(m.Path+m.Folder()) + m.Regex, isFolder: m.Path+m.Regex == ""}
-	list, expr := []nameGuard{g}, m.HeaderRegexes["host"]
-	if expr == "" {
-		return list
-	}
-	if g.hostRegex, _ = regexp.Compile("(?i)" + expr); g.hostRegex == nil { // the decoder reports it
-		return list
-	}
-	plain := strings.NewReplacer(`\-`, "-", `\b`, " ", `\A`, " ").Replace(expr)
-	for _, word := range regexp.MustCompile(`[\w-]+`).FindAllString(strings.ToLower(plain), -1) {
-		for _, identify := range c.identifyIn(service) {
-			if g.host = strings.Replace(strings.ToLower(identify.Host), "{tenant}", word, 1); g.host != "" && g.hostRegex.MatchString(g.host) {
-				list = append(list, g)
-			}
-		}
-	}
-	return list
+func hostOfRule(r *filter.Rule) string {
+	host, _, _ := strings.Cut(strings.ToLower(r.Match.Headers["host"]), ":")
+	return strings.TrimSuffix(host, ".")
 }
 
 func (c *Config) identifyIn(service string) []tenant.Rule {
@@ -134,13 +126,16 @@ func (d *decoder) checkLoginByHost(c *Config, r *filter.Rule, service string) {
 	if !r.IgnoresCase() || c.Tenants.Directory.Kind() == "none" {
 		return
 	}
-	for _, whole := range c.guardsOfRule(&r.Match, service) {
-		for _, identify := range c.identifyIn(service) {
-			g := nameGuard{host: whole.host}
-			if name := g.cutName(&identify); tenant.ValidName(name) {
-				d.warn(d.at(r), "the rule guards only this Host, so a tenant "+name+" would be open at any own host", "a rule for a plan that lists the tenant, or a service for this host")
-				return
-			}
+	for _, identify := range c.identifyIn(service) {
+		g := nameGuard{host: hostOfRule(r)}
+		if name := g.cutName(&identify); tenant.ValidName(name) {
+			d.warn(d.at(r), "the rule guards only this Host, so a tenant "+name+" would be open at any own host", "a rule for a plan that lists the tenant, or a service for this host")
+			return
+		}
+		expr := strings.ReplaceAll(strings.ToLower(r.Match.HeaderRegexes["host"]), `\`, "")
+		if _, domain, has := strings.Cut(identify.Host, "{tenant}"); has && expr != "" && (!strings.HasSuffix(expr, "$") || strings.Contains(expr, domain)) {
+			d.warn(d.at(r), "the rule guards only some values of Host, so its tenants would be open at any own host", "a rule for a plan that lists the tenants, or a service for these hosts")
+			return
 		}
 	}
 }
@@ -162,13 +157,37 @@ func (g *nameGuard) cutName(r *tenant.Rule) (name string) {
 	return name
 }
 
+// useRegex sets isFor if a regular expression has the place of {tenant}. inPath is the result of cutName.
+func (g *nameGuard) useRegex(r *tenant.Rule, inPath string) {
+	if r.Host != "" && g.host == "" && g.hostRegex != "" {
+		ports := append(regexp.MustCompile(`\d+`).FindAllString(g.hostRegex, -1), "80")
+		if regex, err := regexp.Compile("(?i)" + g.hostRegex); err == nil { // the decoder reports an error
+			g.host, g.isFor = r.Host, func(name string) bool {
+				host := strings.Replace(r.Host, "{tenant}", name, 1)
+				return regex.MatchString(host) || slices.ContainsFunc(ports, func(port string) bool { return regex.MatchString(host + ":" + port) })
+			}
+		}
+	} else if r.Path != "" && g.pathRegex != "" && inPath != "" {
+		if strings.HasSuffix(inPath, "[^") { // cutName has taken the slash in [^/]* for the end
+			inPath += "/]*"
+		}
+		for end := len(inPath); end > 0 && g.isFor == nil; end-- { // a group that begins there can go on behind the slash
+			if regex, err := regexp.Compile("(?i)^(?:" + inPath[:end] + ")$"); err == nil {
+				g.isFor = regex.MatchString
+			}
+		}
+	}
+}
+
+// of returns the guards of a name.
+func (all GuardedNames) of(name string) []nameGuard {
+	return append(slices.DeleteFunc(slices.Clone(all[AnyName]), func(g nameGuard) bool { return !g.isFor(name) }), all[name]...)
+}
+
 // LostBy returns a service in which a rename leaves a guarded path without any guard; empty: there is none.
 func (all GuardedNames) LostBy(old, next string) (service string) {
-	for _, was := range all[old] {
-		if was.hostRegex != nil && strings.Contains(was.host, "{tenant}") && was.hostRegex.MatchString(strings.Replace(was.host, "{tenant}", next, 1)) {
-			continue
-		}
-		if isRule := was.isLostAt == nil; isRule && !slices.ContainsFunc(all[next], was.isCoveredBy) ||
+	for _, was := range all.of(old) {
+		if isRule := was.isLostAt == nil; isRule && !slices.ContainsFunc(all.of(next), was.isCoveredBy) ||
 			!isRule && was.isLostAt(strings.Replace(was.host+was.path, "{tenant}", next, 1)) {
 			return was.service
 		}

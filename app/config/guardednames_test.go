@@ -46,8 +46,12 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, own: {m
 	f("hosts: [acme.a.test], rules: [{path_prefix: /admin, respond: 403}]", "own")
 	f("hosts: [acme.a.test, apex.a.test], basic_auth: users.htpasswd", "")
 	f("hosts: [acme.a.test, apex.a.test], rules: [{headers: {Host: acme.a.test.}, respond: 403}]", "own")
-	for expr, want := range map[string]string{`^acme\.a\.test$`: "own", `\bACME\b`: "own", `^(acme|apex)\.`: "", `^(acme|ap.*)\.`: "", `\.a\.test$`: ""} {
+	for expr, want := range map[string]string{`^acme\.a\.test$`: "own", `\bACME\b`: "own", `^(acme|apex)\.`: "", `^(acme|ap.*)\.`: "", `\.a\.test$`: "",
+		`^[Aa]c`: "own", `^\Qacme.a.test\E:8080$`: "own", `^bolt`: ""} {
 		f("hosts: [acme.a.test, apex.a.test], rules: [{headers_regex: {Host: '"+expr+"'}, respond: 403}]", want)
+	}
+	for expr, want := range map[string]string{`^/t/acme(/.*)?`: "own", `/t/(acme|bolt)/a`: "own", `/t/ac[^/]+/a`: "own", `/t/[^/]+/a`: "", `/t/(acme|apex)/.*`: "", `/t/.*`: ""} {
+		f("hosts: [b.test], rules: [{path_regex: '"+expr+"', respond: 403}]", want)
 	}
 }
 

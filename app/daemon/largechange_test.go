@@ -198,6 +198,7 @@ func TestRenameOfGuardedTenantWaits(t *testing.T) {
 		}
 	}
 	f("/t/{tenant}/", "{path_prefix: /t/Acme, respond: 403}", true)
+	f("/t/{tenant}/", "{path_regex: '/t/(acme|bolt)/.*', respond: 403}", true)
 	f("**/t/{tenant}/", "{path: /x/t/acme/admin, respond: 403}", true)
 	f("/t/{tenant}/", "{path: /x/t/acme/admin, respond: 403}", false)
 	f("/t/{tenant}/", "{path_prefix: /t/acme, respond: 200}", false)

@@ -12,9 +12,9 @@ import (
 	"jetway/tenant"
 )
 
-// This file keeps a start or an upgrade from opening tenants to all clients because their plan is renamed in only one place.
+// This file keeps a start or an upgrade from opening tenants to all clients or sites because their plan is renamed in only one place.
 
-var errOpensTenants = errors.New("its tenants lose its allow_from")
+var errOpensTenants = errors.New("its tenants lose its allow_from or residency")
 
 // mayOpenTenants reports whether checkPlanGuards can fail, without reading the tenants.
 func mayOpenTenants(old, next *config.Config) bool {

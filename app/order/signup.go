@@ -343,7 +343,7 @@ func changeTenant(c *Call, in *struct {
 			return conflict(&FieldError{"name", fmt.Errorf("tenant %s is paused; rename it when that has ended", before.Name)})
 		}
 		if where := c.Router.Table().ListsName(before.Name); where != "" && t.Name != before.Name {
-			return conflict(&FieldError{"name", fmt.Errorf("the configuration lists %s by name in %s, so it would lose that; list its ID or its plan there, or remove the name", before.Name, where)})
+			return conflict(&FieldError{"name", fmt.Errorf("the configuration lists %s by name in %s, so it would lose that; give it that by its own plan or domain, and remove the name", before.Name, where)})
 		}
 		if err := cmp.Or(c.checkGuardsFollow(before.Name, t.Name), in.apply(c, t)); err != nil {
 			return err

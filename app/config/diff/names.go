@@ -49,9 +49,13 @@ func AwaitedPlans(old, next *config.Config) []string {
 	return nil
 }
 
-// Guards returns the plans that keep clients out.
+// Guards returns the plans that keep clients out, or tenants at their sites.
 func Guards(c *config.Config) []tenant.Plan {
-	return slices.DeleteFunc(slices.Clone(c.Tenants.Plans), func(p tenant.Plan) bool { return !keepsOut(&p) })
+	return slices.DeleteFunc(slices.Clone(c.Tenants.Plans), func(p tenant.Plan) bool { return !keepsOut(&p) && !isBound(c, &p) })
+}
+
+func isBound(c *config.Config, p *tenant.Plan) bool {
+	return slices.ContainsFunc(c.Tenants.Residency, func(r tenant.Residency) bool { return slices.Contains(r.Plans, p.Name) })
 }
 
 // usesOfPlan returns what a plan decides of who reaches its tenants, and where they are served.
@@ -59,7 +63,7 @@ func usesOfPlan(c *config.Config, p *tenant.Plan) (uses []string) {
 	if keepsOut(p) {
 		uses = append(uses, "allow_from")
 	}
-	if slices.ContainsFunc(c.Tenants.Residency, func(r tenant.Residency) bool { return slices.Contains(r.Plans, p.Name) }) {
+	if isBound(c, p) {
 		uses = append(uses, "residency")
 	}
 	if slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool { return slices.Contains(cl.Plans, p.Name) }) {
@@ -104,6 +108,14 @@ func RenamedTenants(next *config.Config, before, after *tenant.List) (changes []
 		if was, outcome := before.Lookup([]byte(name), 0); outcome != tenant.Unknown {
 			guarded[was.ID] = name
 		}
+	}
+	if guards[config.AnyName] != nil && before != nil && before != after {
+		before.Each(func(name []byte, was tenant.Facts) bool {
+			if is, _ := after.Lookup(name, 0); is.ID != was.ID {
+				guarded[was.ID] = string(name)
+			}
+			return true
+		})
 	}
 	if len(lost)+len(guarded) == 0 || after == nil {
 		return nil
