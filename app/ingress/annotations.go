@@ -246,7 +246,7 @@ func wayOutFor(name string, why error) string {
 	return "correct the value"
 }
 
-// read returns the value of an annotation; the zero value if it is missing or wrong.
+// read returns the value of an annotation; if it is missing or wrong, that of the ConfigMap or else the zero value.
 func read[T any](r reader, name string, parse func(string) (T, error)) (none T) {
 	text, ok := r.left[nginxPrefix+name]
 	if delete(r.left, nginxPrefix+name); !ok {
@@ -255,6 +255,11 @@ func read[T any](r reader, name string, parse func(string) (T, error)) (none T) 
 	value, err := parse(strings.TrimSpace(text))
 	if err != nil {
 		r.reject(nginxPrefix+name, text, fmt.Errorf("%.80q is wrong; expected %w", text, err))
+		if d := r.dialect; d != nil && d.defaults[nginxPrefix+name] != "" {
+			if usual, err := parse(strings.TrimSpace(d.defaults[nginxPrefix+name])); err == nil {
+				return usual
+			}
+		}
 		return none
 	}
 	return value

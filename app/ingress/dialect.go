@@ -185,6 +185,8 @@ func (d *dialect) readKey(t *translation, key, text string) (err error) {
 		if isOn(text) {
 			return errNotSupported
 		}
+	case "large-client-header-buffers":
+		return errors.New("limits.header_bytes applies")
 	case "ssl-protocols":
 		if !strings.Contains(text, "TLSv1.2") || strings.Contains(text+" ", "TLSv1 ") || strings.Contains(text, "TLSv1.1") {
 			return errors.New("the versions are always TLS 1.2 and 1.3")

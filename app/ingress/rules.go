@@ -57,11 +57,15 @@ func parseRoute(kind string, r *route) []parsedRule {
 			p.invalid = faultf("UnsupportedValue", "%s: %v", name, err)
 		}
 		p.invalid = cmp.Or(guard, p.invalid)
+		var ignored []string
 		if rule.Retry != nil {
-			p.ignored = faultf("Ignored", "%s: retry is ignored; the settings of Jetway apply", name)
+			ignored = append(ignored, "retry is ignored; the settings of Jetway apply")
 		}
 		if hasMirror(rule.Filters) || slices.ContainsFunc(rule.BackendRefs, func(ref backendRef) bool { return hasMirror(ref.Filters) }) {
-			p.ignored = faultf("Ignored", "%s: Jetway serves the requests, but does not mirror them", name)
+			ignored = append(ignored, "Jetway serves the requests, but does not mirror them")
+		}
+		if ignored != nil {
+			p.ignored = faultf("Ignored", "%s: %s", name, strings.Join(ignored, "; "))
 		}
 	}
 	return list

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"strconv"
 	"testing"
 
 	"jetway/proxy/filter"
@@ -57,5 +58,13 @@ func TestMirrorOfBackendIsReported(t *testing.T) {
 	json.Unmarshal([]byte(`{"spec": {"rules": [{"backendRefs": [{"name": "a", "port": 80, "filters": [{"type": "RequestMirror"}]}]}]}}`), &r)
 	if rules := parseRoute("HTTPRoute", &r); len(rules) != 1 || rules[0].ignored == nil {
 		t.Errorf("the rules are %+v", rules)
+	}
+}
+
+func TestWrongAnnotationKeepsDefault(t *testing.T) {
+	d := &dialect{defaults: map[string]string{nginxPrefix + "proxy-read-timeout": "5"}}
+	r := reader{&parsedIngress{dialect: d}, map[string]string{nginxPrefix + "proxy-read-timeout": "long"}}
+	if got := read(r, "proxy-read-timeout", strconv.Atoi); got != 5 || len(r.faults) != 1 {
+		t.Errorf("got %d, with %v", got, r.faults)
 	}
 }
