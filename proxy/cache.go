@@ -44,7 +44,17 @@ func (r *request) filterServe() fault {
 	if r.reply == nil {
 		r.recordWait()
 	}
+	if r.conn.left.Load() {
+		return clientGone
+	}
 	return faultIf(r.reply != nil, filterReplied)
+}
+
+// WatchClient implements filter.Proxy.
+func (r *request) WatchClient() (<-chan struct{}, func()) {
+	left := make(chan struct{})
+	r.watchClient(func() { close(left) })
+	return left, func() { r.watch.stop(r.conn, nil) }
 }
 
 // isReplaced reports whether the client gets the reply of a filter in place of the member's response. The cookies of a 304

@@ -566,3 +566,22 @@ func TestCacheKeepsNonceOfItsBody(t *testing.T) {
 		p.expect(t, "GET /"+path, "fwd-status=304", want)
 	}
 }
+
+func TestCacheWaitEndsWithItsClient(t *testing.T) {
+	t.Parallel()
+	var o origin
+	ready := make(chan struct{})
+	defer close(ready)
+	o.set(func(*http.Request, int64) string { <-ready; return withBody(lasts, "page") })
+	p := startFiltered(t, balancer.ClusterConfig{}, o.serve, cacheAll())
+	first, second := dial(t, p.address), dial(t, p.address)
+	io.WriteString(first, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+	harness.Eventually(t, "the member has the first request", func() bool { return o.requests.Load() == 1 })
+	io.WriteString(second, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+	harness.Eventually(t, "the second one waits", func() bool { return p.stats.inFlight.Load() == 2 })
+	second.Close()
+	harness.Eventually(t, "it has ended", func() bool { return p.stats.inFlight.Load() == 1 })
+	if first.Close(); o.requests.Load() != 1 {
+		t.Error("it has reached the member")
+	}
+}

@@ -290,11 +290,11 @@ func (v *Visit) Replace(h *http1.Response) bool {
 	return true
 }
 
-// isGone reports whether an entry was purged, or is removed and has no successor.
+// isGone reports whether an entry was purged or withdrawn.
 func (s *Store) isGone(e *entry, since moment) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return e.place == nil && (!slices.ContainsFunc(s.shardOf(e.hash).entries[e.key], e.sameVariant) || s.isOutdatedLocked(e, since))
+	return s.isWithdrawnLocked(e) || e.place == nil && s.isOutdatedLocked(e, since)
 }
 
 // renew makes v.entry one with the headers of a 304 (RFC 9111, 3.2), and stores it if they allow this.

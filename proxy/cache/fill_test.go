@@ -114,12 +114,14 @@ func TestErrorAfterPageIsWithdrawn(t *testing.T) {
 	withPage(t, func(p page) {
 		p.respond(p.ask(), 200, "old")
 		time.Sleep(time.Minute)
-		failing := p.ask()
+		failing, slow := p.ask(), p.ask()
 		p.respond(p.ask(), 200, "new")
 		time.Sleep(time.Minute)
 		p.respond(p.ask(), 410, "")
 		if got := p.respond(failing, 503, ""); got != Expired {
 			p.Errorf("got %v", got)
 		}
+		p.respond(slow, 200, "old")
+		p.has("")
 	})
 }

@@ -233,7 +233,7 @@ func (s *Store) put(e, old *entry, reserved int64, since moment) (why refusal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sh := s.shardOf(e.hash)
-	isLate := s.isOutdatedLocked(e, since) || slices.ContainsFunc(sh.entries[e.key], func(other *entry) bool { // only holders of s.mu change them
+	isLate := s.isOutdatedLocked(e, since) || old != nil && s.isWithdrawnLocked(old) || slices.ContainsFunc(sh.entries[e.key], func(other *entry) bool { // only holders of s.mu change them
 		return other != old && other.askedAt.After(e.askedAt) && other.sameVariant(e)
 	})
 	for _, other := range sh.entries[e.key] {
@@ -276,6 +276,11 @@ func (s *Store) put(e, old *entry, reserved int64, since moment) (why refusal) {
 		s.sweeper = time.AfterFunc(sweepEvery, s.sweep)
 	}
 	return none
+}
+
+// isWithdrawnLocked reports whether an entry is removed and has no successor.
+func (s *Store) isWithdrawnLocked(e *entry) bool {
+	return e.place == nil && !slices.ContainsFunc(s.shardOf(e.hash).entries[e.key], e.sameVariant)
 }
 
 // leastUsed returns the oldest entry that had no hit, or else the oldest one.

@@ -26,6 +26,7 @@ func (b *surroundings) ReserveMemory(n int64) bool {
 }
 
 func (b *surroundings) ReleaseMemory(n int64)                       { b.reserved -= n }
+func (*surroundings) WatchClient() (<-chan struct{}, func())        { return nil, func() {} }
 func (*surroundings) IsOwnCookie(_, _ []byte) bool                  { return false }
 func (*surroundings) AppendAddedHeaders(b []byte) []byte            { return b }
 func (*surroundings) Edit(int) (name string, value []byte, ok bool) { return "", nil, false }

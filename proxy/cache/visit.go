@@ -43,6 +43,8 @@ type Sender interface {
 	AppendAddedHeaders(b []byte) []byte
 	// Edit returns one of the headers that filters give the member after that.
 	Edit(i int) (name string, value []byte, ok bool)
+	// WatchClient closes left if the client leaves before stop is called.
+	WatchClient() (left <-chan struct{}, stop func())
 }
 
 // Visit is one request at the cache. After End, it can be used for another one.
@@ -115,7 +117,7 @@ func (v *Visit) Begin() {
 			v.Result = Bypass
 			return
 		}
-		patient, waited = f.wait(time.Until(by)), true
+		patient, waited = f.wait(time.Until(by), v.Sender), true
 		now = time.Now()
 	}
 	if v.Result, v.askedAt = Miss, now; v.entry != nil {
@@ -234,18 +236,29 @@ func (v *Visit) join(hash uint64) *flight {
 	return sh.flights[hash]
 }
 
+// watchAfter saves short waits the cost of watching their client.
+const watchAfter = 100 * time.Millisecond
+
 // wait reports whether it makes sense to wait for another flight.
-func (f *flight) wait(patience time.Duration) bool {
-	timer := time.NewTimer(patience)
-	defer timer.Stop()
+func (f *flight) wait(patience time.Duration, of Sender) bool {
+	timeout := time.After(patience)
+	var left <-chan struct{}
+	select {
+	case <-f.done:
+	case <-f.late:
+	case <-time.After(min(watchAfter, patience)):
+		var stop func()
+		left, stop = of.WatchClient()
+		defer stop()
+	}
 	select {
 	case <-f.done:
 		return f.again
 	case <-f.late:
-		return false
-	case <-timer.C:
-		return false
+	case <-left:
+	case <-timeout:
 	}
+	return false
 }
 
 // land ends the flight of the request, if it has one.

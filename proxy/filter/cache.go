@@ -176,7 +176,8 @@ func mayHavePlan(e edit) bool { return e.name != "If-None-Match" }
 // sender implements cache.Sender.
 type sender struct{ *Exchange }
 
-func (s sender) AppendAddedHeaders(b []byte) []byte { return s.Proxy.AppendAddedHeaders(b) }
+func (s sender) AppendAddedHeaders(b []byte) []byte     { return s.Proxy.AppendAddedHeaders(b) }
+func (s sender) WatchClient() (<-chan struct{}, func()) { return s.Proxy.WatchClient() }
 func (s sender) IsOwnCookie(name, value []byte) bool {
 	return s.Table.IsOwnCookie(s.Route.Cluster, name, value)
 }

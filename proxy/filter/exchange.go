@@ -113,6 +113,8 @@ type Proxy interface {
 	Hold(n int) bool
 	// NewestTable returns the table with the current members. That of the request is older if it has waited.
 	NewestTable() *balancer.Table
+	// WatchClient closes left if the client leaves before stop is called. It is for a request without a body that waits in Serve.
+	WatchClient() (left <-chan struct{}, stop func())
 }
 
 // Budget is the memory that Jetway can spare.
