@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -35,6 +36,8 @@ const (
 	// largeHeaders: nginx, for example, ends the connection if a header is larger than it
 	// allows: 8 KiB, before version 1.19.7 only 4 KiB.
 	largeHeaders
+	// hugeHeader: one is over those 8 KiB.
+	hugeHeader
 	// loginRequest: the member may log in the whole connection, so no other request may use it.
 	loginRequest
 	http2Kinds
@@ -51,6 +54,11 @@ func (r *request) http2Kind() (kind http2Kind, body int) {
 	}
 	if r.headLength+32*len(r.head.Fields) > sharedHeadersMax {
 		kind = largeHeaders
+		for line := range bytes.Lines(r.toMember[:r.headLength]) {
+			if len(line) > 2*sharedHeadersMax {
+				kind = hugeHeader
+			}
+		}
 	}
 	if r.authenticatesConnection() {
 		kind = loginRequest

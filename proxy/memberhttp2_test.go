@@ -58,6 +58,9 @@ func TestHTTP2Kinds(t *testing.T) {
 	if again := connOf("GET", "A: c"); again != usual {
 		t.Errorf("requests use %s and %s", usual, again)
 	}
+	if connOf("GET", "A: "+strings.Repeat("b", 5000)) == large {
+		t.Error("a header that nginx takes shares its connection with one that it refuses")
+	}
 	if large == usual || upload == usual || upload == large {
 		t.Errorf("a usual request uses %s, one with large headers %s, and an unfinished one %s", usual, large, upload)
 	}
