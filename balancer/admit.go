@@ -11,7 +11,8 @@ const (
 	LimitedRate     = int(admission.OverRate)
 	LimitedSource   = LimitedRate + 1
 	LimitedBody     = LimitedSource + 1
-	LimitedAddress  = LimitedBody + 1 // only in WouldLimit
+	LimitedAddress  = LimitedBody + 1    // only in WouldLimit
+	LimitedQuota    = LimitedAddress + 1 // the same
 )
 
 // Admit checks the limits of the request's client and tenant, and counts the request. If

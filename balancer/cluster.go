@@ -44,7 +44,7 @@ type ClusterState struct {
 	// Limited counts refused requests of tenants over a limit, by Limited* (except
 	// LimitedBody). WouldLimit counts requests that were served only because
 	// limits.dry_run is on.
-	Limited, WouldLimit [LimitedAddress + 1]atomic.Uint64
+	Limited, WouldLimit [LimitedQuota + 1]atomic.Uint64
 	sources             atomic.Pointer[sourceRates] // nil: no request had a limit for its client
 	ruleSources         ratesByWindow               // the same for the limits of rules
 	QueueWaits          LatencyHistogram            // how long requests waited in the queue of an elastic cluster

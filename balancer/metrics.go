@@ -78,7 +78,7 @@ func (r *Router) Metrics() metrics.Collector {
 					send(float64(c.State.BrokenSessions()))
 				}
 			})),
-		metrics.Counters("tenant_limited_total{service,domain,sub_domain,limit,dry_run}", "Requests over a limit of their tenant or client.",
+		metrics.Counters("tenant_limited_total{service,domain,sub_domain,limit,dry_run}", "Requests over a limit of their tenant or client; in a dry run, also over a quota.",
 			each(func(c *Cluster, send metrics.Send) {
 				for i, limit := range [...]string{LimitedInFlight: "in_flight", LimitedRate: "rate", LimitedSource: "source_rate", LimitedBody: "body"} {
 					if limit == "" {
@@ -91,6 +91,9 @@ func (r *Router) Metrics() metrics.Collector {
 				}
 				if n := c.State.WouldLimit[LimitedAddress].Load(); n > 0 {
 					send(float64(n), "allow_from", "true")
+				}
+				if n := c.State.WouldLimit[LimitedQuota].Load(); n > 0 {
+					send(float64(n), "quota", "true")
 				}
 			})),
 	)

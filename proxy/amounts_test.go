@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"jetway/balancer"
 	"jetway/tenant"
 	"jetway/tenant/meter"
 	"jetway/test/harness"
@@ -502,4 +503,18 @@ func TestWaitBehindAQuota(t *testing.T) {
 	f(minute, "tenant_rate: 0.001, tenant_burst: 2", 1, 60)
 	f("daily_quota: {requests: 1}, monthly_quota: {amounts: {tokens: 5}}", "", 1, 31*86400, `"monthly-tokens";r=0`)
 	f("daily_quota: {requests: 1}, monthly_quota: {amounts: {tokens: 50}}", "", 1, 86400, `"daily";r=0`)
+}
+
+func TestDryRunCountsQuota(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, plans: {p: {tenants: [acme], daily_quota: {requests: 2}}}",
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, limits: {dry_run: true}}`})
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.Meter().SetDay(meter.DateOf(time.Now()))
+	for range 5 {
+		s.want("GET acme.app.test/", "status 200")
+	}
+	if n := s.explain("GET acme.app.test/").RoutingDecision.Cluster.State.WouldLimit[balancer.LimitedQuota].Load(); n != 3 {
+		t.Errorf("it has counted %d", n)
+	}
 }

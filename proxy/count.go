@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"time"
 
+	"jetway/balancer"
 	"jetway/proxy/cache"
 	"jetway/tenant"
 	"jetway/tenant/admission"
@@ -202,7 +203,7 @@ func (x *exchange) checkQuota() fault {
 		over = r.longestQuota(label, plan, over)
 	}
 	r.counted.over = over
-	return faultIf(!admitted && !over.IsReserved && r.obeysQuota(), overQuota)
+	return faultIf(!admitted && !over.IsReserved && r.enforceQuota(), overQuota)
 }
 
 // longestQuota returns over, or the quota of an amount that is used up too and begins again later.
@@ -229,7 +230,15 @@ func (x *exchange) checkReserved() fault {
 	var room [meter.LabelMax]byte
 	over, admitted := r.reserve(r.appendLabel(room[:0]), plan)
 	r.counted.over = over
-	return faultIf(!admitted && r.obeysQuota(), overQuota)
+	return faultIf(!admitted && r.enforceQuota(), overQuota)
+}
+
+// enforceQuota reports whether a request over a quota is refused, and counts one that only limits.dry_run saves.
+func (r *request) enforceQuota() bool {
+	if c := r.decision.Cluster; c.Config.LimitsDryRun && !r.dryRun && !r.isOpenWhen("over_quota") {
+		c.State.WouldLimit[balancer.LimitedQuota].Add(1)
+	}
+	return r.obeysQuota()
 }
 
 func (r *request) obeysQuota() bool {

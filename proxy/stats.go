@@ -110,7 +110,7 @@ func (s *Server) Metrics() metrics.Collector {
 		metrics.Counter("cache_evictions_total", "Responses that the cache has removed to make room.", func(s *Server) uint64 { return s.cache.Stats().Evictions }),
 		metrics.Counter("access_log_lines_total", "Lines accepted for the access log.", func(s *Server) uint64 { return s.accessLogWriter.Stats().Lines }),
 		metrics.Counter("access_log_dropped_total", "Lines of the access log that were dropped, because writing was too slow or failed.", func(s *Server) uint64 { return s.accessLogWriter.Stats().Dropped }),
-		metrics.Counters("requests_refused_total{reason}", "Requests that Jetway refused or cut off, by reason code.", func(s *Server, send metrics.Send) {
+		metrics.Counters("requests_refused_total{reason}", "Requests that Jetway refused or cut off, or whose client left, by reason code.", func(s *Server, send metrics.Send) {
 			s.stats.sendRefusals(send)
 		}),
 		metrics.Counters("member_corrected_responses_total{domain,member,mistake}", "Malformed responses of a member that Jetway corrected, by mistake.", func(s *Server, send metrics.Send) {

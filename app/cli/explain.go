@@ -147,7 +147,7 @@ func printExplanation(w io.Writer, e *admin.Explanation) error {
 	}
 	if e.Site != "" {
 		say("site", "%s gets the request, because %s", e.Site, e.SiteReason)
-		say("", "if it cannot serve the request, this site does")
+		say("", "if it cannot serve the request, this site does, unless tenants.residency forbids it")
 	}
 	if h := e.Queued; h != nil && h.Busy {
 		say("queued", "all members are busy, and %d requests wait; those of tenants that have received least go first; a tenant over its share gets 429 after %s", h.Ahead, h.Timeout)

@@ -52,7 +52,7 @@ func (k *Keeper) Metrics(most func() int) metrics.Collector {
 				send(float64(f.Counts[class]), strconv.Itoa(class+1)+"xx")
 			}
 		})),
-		metrics.Counters("tenant_refused_total{tenant,reason}", "Requests of these tenants that Jetway refused or cut off, by reason code.", totals(func(f *meter.Figures, send metrics.Send) {
+		metrics.Counters("tenant_refused_total{tenant,reason}", "Requests of these tenants that Jetway refused or cut off, or whose client left, by reason code.", totals(func(f *meter.Figures, send metrics.Send) {
 			for _, r := range f.Reasons {
 				send(float64(r.Requests), r.Code)
 			}

@@ -331,7 +331,7 @@ func (w *Writer) writeLoop(ctx context.Context, report func(error)) {
 			w.mu.Lock()
 			switches := w.hasNext
 			w.mu.Unlock()
-			if w.writeAll(report); switches { // earlier lines belong to the old file
+			if w.writeAll(report); switches || w.failing.Load() { // earlier lines belong to the old file, if it takes them
 				w.switchFile()
 			}
 		case <-ctx.Done():
