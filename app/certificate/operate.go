@@ -184,6 +184,10 @@ func (m *Manager) Revoke(ctx context.Context, host string) error {
 		if r.Issued != nil && r.Issued.der == i.der {
 			r.RetryAt = time.Time{}
 			r.changeIssued(func(i *issued) { i.Revoked = true })
+			if r.Order != nil { // it can be of an earlier revocation
+				r.Order = new(*r.Order)
+				r.Order.AfterRevocation = ""
+			}
 		}
 	})
 	return nil

@@ -229,7 +229,7 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	}
 	now := m.store.get(host)
 	pending = cmp.Or(now.Order, pending)
-	if now.overtakes(&before) || pending != nil && (pending.URL != o.Location || now.distrusts(pending)) { // of two leaders, only one completes its order
+	if now.overtakes(&before) || pending != nil && (pending.URL != o.Location || now.distrusts(pending) && !hasGotKey(&o)) { // of two leaders, only one completes its order
 		return errDoneElsewhere
 	} else if pending == nil { // a peer has changed the record
 		return errors.New("the order was removed while the authority checked the host")
@@ -256,20 +256,28 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	if err != nil {
 		return fmt.Errorf("cannot use the certificate of the authority: %w", err)
 	}
-	if i := now.Issued; wasComplete && i != nil && !next.notBefore.After(i.notBefore) {
+	next.Directory, next.firstAt = a.cfg.Directory, time.Now()
+	if now.distrusts(pending) {
+		const failed = "cannot revoke the certificate of an earlier order"
+		if err := a.cfg.revoke(ctx, next); err != nil && !strings.HasPrefix(now.LastError, failed) {
+			return fmt.Errorf("%s: %w", failed, err)
+		} else if err != nil { // clients must not get the revoked one for longer
+			m.log.Error().Err(err).Str("host", host).Msg("cannot revoke the certificate of an earlier order; others can have its key; ask the authority to revoke it")
+		}
+	}
+	if i := now.Issued; now.distrusts(pending) || wasComplete && i != nil && !next.notBefore.After(i.notBefore) {
 		// A peer that was cut off has brought back an old order. Its certificate can be revoked. Some authorities let all
 		// certificates of a day begin at midnight, so in doubt Jetway orders another one.
 		m.store.update(host, func(r *record) { r.Order = nil })
 		return errDoneElsewhere
 	}
-	next.Directory, next.firstAt = a.cfg.Directory, time.Now()
 	if advice := chains[0].RenewalInfo; advice != nil {
 		next.RenewAt = advice.SelectedTime
 		m.planAdvice(host, advice.RetryAfter)
 	}
 	isDistrusted := false
 	m.store.update(host, func(r *record) {
-		if isDistrusted = r.distrusts(pending); isDistrusted || before.OnDemand && !r.OnDemand { // the latter: its tenant is deleted
+		if isDistrusted = r.distrusts(pending) || r.Order != nil && r.distrusts(r.Order); isDistrusted || before.OnDemand && !r.OnDemand { // the latter: its tenant is deleted
 			return
 		}
 		if r.Issued != nil && r.Issued.Directory == next.Directory {
@@ -286,7 +294,7 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 		}
 	})
 	if isDistrusted {
-		return cmp.Or(a.cfg.revoke(ctx, next), errDoneElsewhere)
+		return errDoneElsewhere // the next attempt revokes it
 	}
 	if err := m.save(); err != nil {
 		m.log.Warn().Err(err).Str("host", host).Msg("cannot save the new certificate; trying again")
@@ -295,12 +303,17 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	return nil
 }
 
+// hasGotKey reports whether the authority issues a certificate for an order in any case.
+func hasGotKey(o *acme.Order) bool {
+	return o.Status == acme.StatusValid || o.Status == acme.StatusProcessing
+}
+
 // openOrder continues the order of a host, or begins a new one.
 func (m *Manager) openOrder(ctx context.Context, a *authority, account acme.Account, host string) (acme.Order, error) {
 	r := m.store.get(host)
-	if r.Order != nil && r.Order.Directory == a.cfg.Directory && !r.distrusts(r.Order) {
+	if r.Order != nil && r.Order.Directory == a.cfg.Directory {
 		o, err := a.client.GetOrder(ctx, account, acme.Order{Location: r.Order.URL})
-		if o.Location = r.Order.URL; err == nil && o.Status != acme.StatusInvalid {
+		if o.Location = r.Order.URL; err == nil && o.Status != acme.StatusInvalid && (!r.distrusts(r.Order) || hasGotKey(&o)) {
 			return o, nil
 		}
 		if err != nil && !isProblem(err) { // the order can still be good

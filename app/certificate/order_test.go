@@ -58,7 +58,7 @@ func fakeAuthority(t *testing.T, cfg Config, respond func(w http.ResponseWriter,
 		json.NewDecoder(r.Body).Decode(&signed)
 		payload, _ := base64.RawURLEncoding.DecodeString(signed.Payload)
 		if strings.HasPrefix(r.URL.Path, "/dir") {
-			fmt.Fprintf(w, `{"newNonce": "%[1]s/nonce", "newAccount": "%[1]s/account", "newOrder": "%[1]s/order", "renewalInfo": "%[1]s/advice",
+			fmt.Fprintf(w, `{"newNonce": "%[1]s/nonce", "newAccount": "%[1]s/account", "newOrder": "%[1]s/order", "renewalInfo": "%[1]s/advice", "revokeCert": "%[1]s/revoke",
 				"meta": {"profiles": {"short": ""}}}`, "http://"+r.Host)
 		} else if r.URL.Path != "/nonce" {
 			respond(w, r.URL.Path, string(payload))
@@ -257,8 +257,11 @@ func TestRevocationEndsEarlierOrder(t *testing.T) {
 	for _, during := range []string{"/account", "/earlier", "/certificate"} {
 		next := issue(t, "a.de", 91)
 		var m *Manager
+		var revocations atomic.Int32
 		m, s := fakeAuthority(t, Config{}, func(w http.ResponseWriter, path, _ string) {
-			if path == during {
+			if path == "/revoke" {
+				revocations.Add(1)
+			} else if path == during {
 				m.store.update("a.de", func(r *record) { r.changeIssued(func(i *issued) { i.Revoked = true }) })
 			}
 			switch {
@@ -276,9 +279,10 @@ func TestRevocationEndsEarlierOrder(t *testing.T) {
 			r.Order = &order{Directory: s.Directory, URL: base + "/earlier", Key: []byte(next.key)}
 			r.changeIssued(func(i *issued) { i.notBefore = i.notBefore.Add(-100 * 24 * time.Hour) })
 		})
-		m.attempt(t.Context(), s, "a.de")
-		m.attempt(t.Context(), s, "a.de")
-		if r := m.store.get("a.de"); r.Issued.key == next.key || r.Order == nil || string(r.Order.Key) == next.key || r.distrusts(r.Order) {
+		for range 3 {
+			m.attempt(t.Context(), s, "a.de")
+		}
+		if r := m.store.get("a.de"); revocations.Load() != 1 || r.Issued.key == next.key || r.Order == nil || string(r.Order.Key) == next.key || r.distrusts(r.Order) {
 			t.Errorf("revoked during %s: %+v", during, r.progress)
 		}
 	}
