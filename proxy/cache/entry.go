@@ -37,6 +37,7 @@ type entry struct {
 	size              int64
 
 	place       *list.Element // among those of its owner; nil: it is not in the Store; guarded by Store.mu
+	isEvicted   bool          // guarded by Store.mu
 	aliasAt     int           // its index in Store.byAlias; guarded by Store.mu
 	users       atomic.Int32  // the Store, and the requests that hold it; its memory counts while there are any
 	marks       atomic.Uint32

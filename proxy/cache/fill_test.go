@@ -125,3 +125,14 @@ func TestErrorAfterPageIsWithdrawn(t *testing.T) {
 		p.has("")
 	})
 }
+
+func TestEvictionDuringRefresh(t *testing.T) {
+	withPage(t, func(p page) {
+		p.respond(p.ask(), 200, "old")
+		time.Sleep(time.Minute)
+		refresh := p.ask()
+		p.Shrink(1 << 20)
+		p.respond(refresh, 200, "new")
+		p.has("new")
+	})
+}

@@ -223,7 +223,9 @@ func (s *Store) evictLocked(o *owner) bool {
 		o.entries.MoveToBack(o.entries.Front())
 	}
 	s.evictions++
-	s.removeLocked(o.entries.Front().Value.(*entry))
+	oldest := o.entries.Front().Value.(*entry)
+	oldest.isEvicted = true
+	s.removeLocked(oldest)
 	return true
 }
 
@@ -233,7 +235,7 @@ func (s *Store) put(e, old *entry, reserved int64, since moment) (why refusal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sh := s.shardOf(e.hash)
-	isLate := s.isOutdatedLocked(e, since) || old != nil && s.isWithdrawnLocked(old) || slices.ContainsFunc(sh.entries[e.key], func(other *entry) bool { // only holders of s.mu change them
+	isLate := s.isOutdatedLocked(e, since) || old != nil && !old.isEvicted && s.isWithdrawnLocked(old) || slices.ContainsFunc(sh.entries[e.key], func(other *entry) bool { // only holders of s.mu change them
 		return other != old && other.askedAt.After(e.askedAt) && other.sameVariant(e)
 	})
 	for _, other := range sh.entries[e.key] {
