@@ -303,7 +303,7 @@ func (k *Keeper) avoidOldJournalsLocked() {
 func (k *Keeper) restoredIn(q *Query) (notes []string) {
 	for _, r := range k.Store.Restores() {
 		if r.At.After(q.From) && (q.To.IsZero() || r.Since.Before(q.To) || k.hasLostCopies(r)) {
-			notes = append(notes, fmt.Sprintf("%s started at %s with a copy of its folder, or after its machine had failed; if that was a backup, this can lack usage that only its lost folder had, or count some of 0.3.0 twice if it was unpacked over that folder",
+			notes = append(notes, fmt.Sprintf("%s started at %s with a copy of its folder, or after its machine had failed; if that was a backup, this can lack usage that only its lost folder had, or count usage from Jetway 0.3.0 twice if it was unpacked over that folder",
 				nameOf(r.Node), r.At.UTC().Format(time.RFC3339)))
 		}
 	}

@@ -4,6 +4,7 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -384,9 +385,11 @@ func (k *Keeper) Failure() string {
 
 // flushAll is flush for this process and those that it has replaced.
 func (k *Keeper) flushAll(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*askTimeout) // their disk can be slow, but a paused one must not use up the time of a bill
+	defer cancel()
 	for _, a := range k.Peers.AskProcesses(ctx, false, askFlush, nil) {
 		if a.Err != nil && a.Err != standby.ErrOlderPeer && a.Err != standby.ErrNotConnected { // one that has ended has written everything
-			return fmt.Errorf("the process before the upgrade cannot write its usage: %w", a.Err)
+			return cmp.Or(k.flush(nil), fmt.Errorf("the process before the upgrade cannot write its usage: %w", a.Err))
 		}
 	}
 	return k.flush(nil)
