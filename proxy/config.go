@@ -102,8 +102,8 @@ func (l *ListenerConfig) isSecure() bool { return l.TLS != nil || l.TLSInFront }
 type TLSConfig struct {
 	// Jetway selects one by the server name (SNI) and by the keys that the client can use; the first is the default; can be empty if there is `loadbalancer.acme`
 	Certificates []certs.Certificate `key:"certificates"`
-	// PEM, CAs that sign client certificates; members get the subject as X-Client-Cert-Subject; empty: no client
-	// certificates
+	// PEM, CAs that sign client certificates; members get the subject as X-Client-Cert-Subject. With TLS 1.3, GnuTLS 3.7 (wget) may send no
+	// RSA certificate, so use ECDSA, and wolfSSL 5.5 must not resume sessions; empty: no client certificates
 	ClientCAFile string `key:"client_ca_file" is:"file" check:"certificates"`
 	// text of that subject; rfc4514: in the order of the certificate; sorted: in the fixed order CN, OU, O, L, ST, C, with
 	// DC and e-mail in hexadecimal, so different subjects can look the same
@@ -136,7 +136,8 @@ type Timeouts struct {
 	// from the end of the request, of which the kernel can still hold megabytes, to the response headers; gRPC calls can wait for upgrade_idle.
 	// A client with `Connection: close` that leaves within about 350 ms counts as still waiting
 	ResponseHeader time.Duration `key:"response_header" default:"60s"`
-	// without progress of a response body; a client must read about 200 KiB in this time, or it counts as gone
+	// without progress of a response body; a client must read about 200 KiB in this time, or it counts as gone. A requested key update of TLS 1.3
+	// breaks a connection to which Jetway has written nothing for this long, or for a minute at a member
 	ResponseIdle time.Duration `key:"response_idle" default:"5m"`
 	// for the whole request, but not for a WebSocket
 	Total time.Duration `key:"total"`

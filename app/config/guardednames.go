@@ -23,6 +23,7 @@ type nameGuard struct {
 	isFolder             bool
 	hostRegex, pathRegex string
 	isFor                func(name string) bool    // only under AnyName
+	paths                *regexp.Regexp            // all that it guards, if path is only a sample
 	isLostAt             func(pattern string) bool // only for a host pattern of a cluster
 }
 
@@ -34,10 +35,9 @@ func (c *Config) GuardedNames() GuardedNames {
 		for _, whole := range c.guardsOf(&c.Clusters[i]) {
 			for k := range identify {
 				g := whole
-				name := g.cutName(&identify[k])
-				if g.useRegex(&identify[k], name); g.isFor != nil {
-					all[AnyName] = append(all[AnyName], g)
-				} else if tenant.ValidName(name) {
+				if some := g.byRegex(&identify[k]); some != nil {
+					all[AnyName] = append(all[AnyName], some...)
+				} else if name := g.cutName(&identify[k]); tenant.ValidName(name) {
 					all[name] = append(all[name], g)
 				}
 			}
@@ -52,7 +52,7 @@ func (c *Config) guardsOf(cl *balancer.ClusterConfig) (list []nameGuard) {
 	for i := range filters.Rules {
 		if r := &filters.Rules[i]; r.IgnoresCase() {
 			m := &r.Match
-			list = append(list, nameGuard{service: cl.Service, host: hostOfRule(r), path: strings.ToLower(m.Path+m.Folder()) + strings.TrimPrefix(strings.TrimPrefix(m.Regex, "(?i)"), "^"),
+			list = append(list, nameGuard{service: cl.Service, host: hostOfRule(r), path: strings.ToLower(m.Path+m.Folder()) + m.Regex,
 				isFolder: m.Path+m.Regex == "", hostRegex: m.HeaderRegexes["host"], pathRegex: m.Regex})
 		}
 	}
@@ -132,8 +132,7 @@ func (d *decoder) checkLoginByHost(c *Config, r *filter.Rule, service string) {
 			d.warn(d.at(r), "the rule guards only this Host, so a tenant "+name+" would be open at any own host", "a rule for a plan that lists the tenant, or a service for this host")
 			return
 		}
-		expr := strings.ReplaceAll(strings.ToLower(r.Match.HeaderRegexes["host"]), `\`, "")
-		if _, domain, has := strings.Cut(identify.Host, "{tenant}"); has && expr != "" && (!strings.HasSuffix(expr, "$") || strings.Contains(expr, domain)) {
+		if matchesSomeHost(r.Match.HeaderRegexes["host"], &identify) {
 			d.warn(d.at(r), "the rule guards only some values of Host, so its tenants would be open at any own host", "a rule for a plan that lists the tenants, or a service for these hosts")
 			return
 		}
@@ -157,28 +156,6 @@ func (g *nameGuard) cutName(r *tenant.Rule) (name string) {
 	return name
 }
 
-// useRegex sets isFor if a regular expression has the place of {tenant}. inPath is the result of cutName.
-func (g *nameGuard) useRegex(r *tenant.Rule, inPath string) {
-	if r.Host != "" && g.host == "" && g.hostRegex != "" {
-		ports := append(regexp.MustCompile(`\d+`).FindAllString(g.hostRegex, -1), "80")
-		if regex, err := regexp.Compile("(?i)" + g.hostRegex); err == nil { // the decoder reports an error
-			g.host, g.isFor = r.Host, func(name string) bool {
-				host := strings.Replace(r.Host, "{tenant}", name, 1)
-				return regex.MatchString(host) || slices.ContainsFunc(ports, func(port string) bool { return regex.MatchString(host + ":" + port) })
-			}
-		}
-	} else if r.Path != "" && g.pathRegex != "" && inPath != "" {
-		if strings.HasSuffix(inPath, "[^") { // cutName has taken the slash in [^/]* for the end
-			inPath += "/]*"
-		}
-		for end := len(inPath); end > 0 && g.isFor == nil; end-- { // a group that begins there can go on behind the slash
-			if regex, err := regexp.Compile("(?i)^(?:" + inPath[:end] + ")$"); err == nil {
-				g.isFor = regex.MatchString
-			}
-		}
-	}
-}
-
 // of returns the guards of a name.
 func (all GuardedNames) of(name string) []nameGuard {
 	return append(slices.DeleteFunc(slices.Clone(all[AnyName]), func(g nameGuard) bool { return !g.isFor(name) }), all[name]...)
@@ -186,8 +163,9 @@ func (all GuardedNames) of(name string) []nameGuard {
 
 // LostBy returns a service in which a rename leaves a guarded path without any guard; empty: there is none.
 func (all GuardedNames) LostBy(old, next string) (service string) {
+	remaining := all.of(next)
 	for _, was := range all.of(old) {
-		if isRule := was.isLostAt == nil; isRule && !slices.ContainsFunc(all.of(next), was.isCoveredBy) ||
+		if isRule := was.isLostAt == nil; isRule && !slices.ContainsFunc(remaining, func(g nameGuard) bool { return was.isCoveredBy(g, next) }) ||
 			!isRule && was.isLostAt(strings.Replace(was.host+was.path, "{tenant}", next, 1)) {
 			return was.service
 		}
@@ -195,7 +173,8 @@ func (all GuardedNames) LostBy(old, next string) (service string) {
 	return ""
 }
 
-func (g nameGuard) isCoveredBy(other nameGuard) bool {
+func (g nameGuard) isCoveredBy(other nameGuard, name string) bool {
+	hasPath := other.path == g.path || matcherOf(other.paths, g.path)(name)
 	return other.isLostAt == nil && g.service == other.service && (other.host == "" || other.host == g.host) &&
-		(!g.isFolder && other.path == g.path || other.isFolder && (other.path == "" || strings.HasPrefix(g.path+"/", other.path+"/")))
+		(!g.isFolder && hasPath || other.isFolder && (other.path == "" || strings.HasPrefix(g.path+"/", other.path+"/")))
 }

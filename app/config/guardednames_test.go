@@ -8,7 +8,7 @@ import (
 
 func TestLoginByHostOfTenant(t *testing.T) {
 	for condition, warns := range map[string]bool{"headers: {Host: acme.a.test}": true, "headers: {Host: a.test}": false, "plans: [p]": false,
-		`headers_regex: {Host: '^acme\.'}`: true, `headers_regex: {Host: '^a\.test$'}`: false} {
+		`headers_regex: {Host: '^acme\.'}`: true, `headers_regex: {Host: '^x[.]a[.](org|test)$'}`: true, `headers_regex: {Host: '^admin\.corp'}`: false, `headers_regex: {Host: '^a\.test$'}`: false} {
 		c, err := loadWith(t, `tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: tenants.csv}, plans: {p: {tenants: [acme]}}}
 services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"], rules: [{basic_auth: users.htpasswd, `+condition+"}]}}\n")
 		if err != nil {
@@ -50,9 +50,11 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, own: {m
 		`^[Aa]c`: "own", `^\Qacme.a.test\E:8080$`: "own", `^bolt`: ""} {
 		f("hosts: [acme.a.test, apex.a.test], rules: [{headers_regex: {Host: '"+expr+"'}, respond: 403}]", want)
 	}
-	for expr, want := range map[string]string{`^/t/acme(/.*)?`: "own", `/t/(acme|bolt)/a`: "own", `/t/ac[^/]+/a`: "own", `/t/[^/]+/a`: "", `/t/(acme|apex)/.*`: "", `/t/.*`: ""} {
+	for expr, want := range map[string]string{`^/t/acme(/.*)?`: "own", `/t/(acme|bolt)/a`: "own", `/t/ac[^/]+/a`: "own", `/t/[^/]+/a`: "", `/t/(acme|apex)/.*`: "", `/t/.*`: "",
+		`^/t/ac`: "own", `^/t/([^/]+me)/\d{3}$`: "own", `^/t/b/.*|^/(t|api)/acme/x`: "own", `^\/t\/acme\/`: "own", `acme.*\.php$`: "own", `\.php$`: "", `^/t/acme/a|^/t/apex/a`: ""} {
 		f("hosts: [b.test], rules: [{path_regex: '"+expr+"', respond: 403}]", want)
 	}
+	f("hosts: [b.test], rules: [{path_regex: '^/t/acme/.*', respond: 403}, {path_regex: '^/t/apex/.*', respond: 403}]", "")
 }
 
 // TestRenameBetweenEqualRules: both services have the same settings, but these mean something else.

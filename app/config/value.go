@@ -259,13 +259,13 @@ func parseHostNamePattern(s string) (string, error) {
 // "" means none.
 func parseCustomHeaderName(s string) (string, error) {
 	if s != "" && !isWord(s, "-_") {
-		return "", want("the name of a header with at most 64 letters, such as X-Tenant-Id")
+		return "", want("the name of a header with at most 64 letters, such as X-Account")
 	}
 	switch strings.ToLower(s) {
 	case "host", "connection", "content-length", "transfer-encoding", "te", "trailer", "upgrade", "via", "keep-alive",
 		"forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-forwarded-port", "x-real-ip", "x-request-id",
 		"cookie", "set-cookie", "authorization", "expect", "content-type", "content-encoding", "proxy-connection":
-		return "", want("a separate header, such as X-Tenant-Id, because this one has another meaning")
+		return "", want("a separate header, such as X-Account, because this one has another meaning")
 	}
 	return s, nil
 }

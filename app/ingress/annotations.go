@@ -255,7 +255,7 @@ func read[T any](r reader, name string, parse func(string) (T, error)) (none T) 
 	value, err := parse(strings.TrimSpace(text))
 	if err != nil {
 		r.reject(nginxPrefix+name, text, fmt.Errorf("%.80q is wrong; expected %w", text, err))
-		if d := r.dialect; d != nil && d.defaults[nginxPrefix+name] != "" {
+		if d := r.dialect; d != nil && d.defaults[nginxPrefix+name] != "" && text != "" { // an empty one switches it off
 			if usual, err := parse(strings.TrimSpace(d.defaults[nginxPrefix+name])); err == nil {
 				return usual
 			}

@@ -376,6 +376,9 @@ func changeTenant(c *Call, in *struct {
 	if in.Active != nil && *in.Active && in.State == nil || in.State != nil && *in.State == tenant.Active {
 		c.Note(v.Obstacles(v.Name)...)
 	}
+	if listing := table.Tenants().PlanName(v.Name, 0); in.Plan != nil && listing != "" && listing != v.Plan {
+		c.Note("the plan " + listing + " stays in effect, because the configuration lists the tenant there")
+	}
 	is := table.Tenants().Peek(v.Name)
 	if c.dryRun {
 		is = table.Tenants().WithPlace(was, v.Plan, v.Domain)

@@ -51,7 +51,19 @@ func AwaitedPlans(old, next *config.Config) []string {
 
 // Guards returns the plans that keep clients out, or tenants at their sites.
 func Guards(c *config.Config) []tenant.Plan {
-	return slices.DeleteFunc(slices.Clone(c.Tenants.Plans), func(p tenant.Plan) bool { return !keepsOut(&p) && !isBound(c, &p) })
+	return slices.DeleteFunc(slices.Clone(c.Tenants.Plans), func(p tenant.Plan) bool {
+		return !keepsOut(&p) && !isBound(c, &p) && !hasRule(c, &p, (*filter.Rule).IgnoresCase)
+	})
+}
+
+func hasRule(c *config.Config, p *tenant.Plan, counts func(*filter.Rule) bool) bool {
+	for i := range c.Clusters {
+		filters, _ := c.AccessOf(c.Clusters[i].Key)
+		if slices.ContainsFunc(filters.Rules, func(r filter.Rule) bool { return slices.Contains(r.Match.Plans, p.Name) && counts(&r) }) {
+			return true
+		}
+	}
+	return false
 }
 
 func isBound(c *config.Config, p *tenant.Plan) bool {
@@ -69,11 +81,8 @@ func usesOfPlan(c *config.Config, p *tenant.Plan) (uses []string) {
 	if slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool { return slices.Contains(cl.Plans, p.Name) }) {
 		uses = append(uses, "domain")
 	}
-	for i := range c.Clusters {
-		filters, _ := c.AccessOf(c.Clusters[i].Key)
-		if slices.ContainsFunc(filters.Rules, func(r filter.Rule) bool { return slices.Contains(r.Match.Plans, p.Name) }) {
-			return append(uses, "rules")
-		}
+	if hasRule(c, p, func(*filter.Rule) bool { return true }) {
+		uses = append(uses, "rules")
 	}
 	return uses
 }
