@@ -89,13 +89,24 @@ func (a *attempt) refersToMember(ref []byte) (rest []byte, own bool) {
 		return nil, false
 	}
 	host, port := splitPort(authority)
-	if a.request.isRewrittenHost(host) && (!a.requestsAgain(rest) || a.mayRequestAgain(authority, secure)) {
+	if a.request.isRewrittenHost(host) && !a.isAtClient(host, port) && (!a.requestsAgain(rest) || a.mayRequestAgain(authority, secure)) {
 		return rest, true
 	}
 	if name := bytes.Trim(host, "[]"); isMemberHost(a.endpoint.Upstream.Member(), name) && a.isMemberPort(name, port, secure, rest) {
 		return rest, true
 	}
 	return rest, http1.SameHost(bytes.TrimSuffix(host, []byte(".")), a.request.head.Host) && a.hidesClientPort(port, secure, rest)
+}
+
+// isAtClient reports whether a URL with the host that a filter has given the member is for a program on the client's machine.
+func (a *attempt) isAtClient(host []byte, port string) bool {
+	_, given := splitPort([]byte(a.request.filters.NewHostHeader()))
+	return isLoopback(bytes.Trim(host, "[]")) && given != "" && !slices.Contains([]string{"", given, portText(a.request.conn.publicPort())}, port) && !a.isMemberPort(host, port, false, nil)
+}
+
+func isLoopback(host []byte) bool {
+	addr, _ := netip.ParseAddr(string(host))
+	return addr.IsLoopback() || http1.EqualFold(host, "localhost")
 }
 
 // mayRequestAgain reports whether the client can follow a redirect to the same page at the host that a filter has given the member.
@@ -119,9 +130,7 @@ func (a *attempt) isMemberPort(host []byte, port string, secure bool, rest []byt
 	if port != "" {
 		return has(port)
 	}
-	addr, _ := netip.ParseAddr(string(host))
-	loopback := addr.IsLoopback() || http1.EqualFold(host, "localhost")
-	return (!loopback || has(defaultPort(secure))) && !a.requestsAgain(rest)
+	return (!isLoopback(host) || has(defaultPort(secure))) && !a.requestsAgain(rest)
 }
 
 // hidesClientPort reports whether a URL with the client's host has the port or the scheme of the member, in place
@@ -134,7 +143,7 @@ func (a *attempt) hidesClientPort(port string, secure bool, rest []byte) bool {
 	isOwnPort := full == a.endpoint.Port() || port == "" && m.Socket() != ""
 	switch {
 	case isOwnPort && (port != "" || secure == a.endpoint.TLS):
-		return port != "" || !a.requestsAgain(rest)
+		return port != "" && !(toHTTPS && a.endpoint.TLS && r.config.HasPublicPort(port, true)) || !a.requestsAgain(rest)
 	case full == portText(m.HTTP), full == portText(m.HTTPS):
 		if full != "0" && !r.config.HasPublicPort(full, secure) && (port != "" || toHTTPS && r.config.HTTPSPort() != 0) {
 			return true
@@ -161,7 +170,7 @@ func (a *attempt) requestsAgain(rest []byte) bool {
 	if _, cookie := a.head.Field("set-cookie", 0); cookie < 0 && a.head.Status/100 == 3 { // below a prefix, only a certain loop counts
 		rest = a.request.clientPath(rest, false)
 	}
-	return bytes.Equal(rest, a.request.head.Target) || len(rest) == 0 && string(a.request.head.Target) == "/"
+	return bytes.Equal(bytes.TrimPrefix(rest, []byte("/")), bytes.TrimPrefix(a.request.head.Target, []byte("/")))
 }
 
 // isMemberHost reports whether host is the member's address or DNS name.

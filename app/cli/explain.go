@@ -55,7 +55,7 @@ check their health. It still queries the tenant directory.`,
 	cl := clientFlags(c)
 	c.Flags().StringArrayVarP(&f.headers, "header", "H", nil, "a header, \"`Name: value`\", or @FILE with such lines; may be repeated")
 	c.Flags().StringArrayVar(&f.cookies, "cookie", nil, "a cookie, `name=value`; may be repeated")
-	c.Flags().StringVar(&f.listener, "listener", "", "`name` of the listener that receives the request (default: by scheme and port of the URL)")
+	c.Flags().StringVar(&f.listener, "listener", "", "`name` of the listener that receives the request (default: by scheme and public port)")
 	c.Flags().StringVar(&f.client, "client", "", "`address` of the client (default 127.0.0.1)")
 	c.Flags().BoolVar(&f.offline, "offline", false, "use only the configuration file, without a running Jetway")
 	outputFlag(c, &f.output)

@@ -46,7 +46,7 @@ A URL with ;jsessionid= needs no cookie.`,
 	cl := clientFlags(c)
 	outputFlag(c, &output)
 	c.Flags().StringArrayVar(&cookies, "cookie", nil, "a cookie, `name=value`; may be repeated; -: read all cookies from standard input")
-	c.Flags().StringVar(&listener, "listener", "", "`name` of the listener that receives the request (default: by scheme and port of the URL)")
+	c.Flags().StringVar(&listener, "listener", "", "`name` of the listener that receives the request (default: by scheme and public port)")
 	c.Flags().StringVar(&from, "client", "", "`address` of the client (default 127.0.0.1)")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		for i, text := range cookies {

@@ -523,3 +523,20 @@ func TestQuotaOfOneService(t *testing.T) {
 		expect("another tenant with the name", a, "t", 2, 0)
 	})
 }
+
+func TestBillBesidePausedProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old := begin(t, "a", t.TempDir(), Config{time.Hour, 24 * time.Hour})
+		p := old.upgrade(t)
+		synctest.Wait()
+		old.handlers[askFlush] = func(ctx context.Context, _ []byte) ([]byte, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		p.serve("t", 5)
+		began := time.Now()
+		if r := p.usage(t, "", ""); r.Total.Requests != 5 || len(r.Missing) != 1 || time.Since(began) > 20*time.Second {
+			t.Errorf("after %v: %+v", time.Since(began), r)
+		}
+	})
+}

@@ -105,7 +105,7 @@ func (r *redirect) parseURL() error {
 	u.RawPath, u.RawFragment = text.EscapeURL(u.RawPath, unsafe), text.EscapeURL(u.RawFragment, unsafe)
 	r.Scheme, r.Hostname, r.Path.Full = u.Scheme, strings.ToLower(value.ASCIIHost(u.Hostname())), u.EscapedPath()
 	if u.ForceQuery || u.RawQuery != "" {
-		r.query = "?" + text.EscapeURL(u.RawQuery, "")
+		r.query = "?" + text.EscapeURL(u.RawQuery, `"'<>`) // as browsers do
 	}
 	if u.Fragment != "" {
 		r.fragment = "#" + u.EscapedFragment()
