@@ -27,7 +27,7 @@ type Affinity struct {
 	Cookies []string `key:"cookies" is:"cookie name" default:"JSESSIONID, PHPSESSID"`
 	// do not send unknown session cookies to members; mode learn
 	StripUnknownSessions bool `key:"strip_unknown"`
-	// what identifies a client in mode source
+	// what identifies a client in mode source; a header must be in its first request too, which `Mcp-Session-Id` is not
 	SourceHeader string `key:"source" is:"address or header:NAME" default:"address"` // the name of the header; empty: the address
 	// the cookie of mode cookie
 	Cookie StickyCookie `key:"cookie"`

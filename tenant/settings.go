@@ -74,11 +74,14 @@ func ChangeSettings(text, changes string) (string, error) {
 	return o.format(), nil
 }
 
-// CheckRepeats refuses changes of which one would replace the value of another.
-func CheckRepeats(changes []string) error {
+// CheckSingle refuses changes of which one has several settings, or would replace the value of another.
+func CheckSingle(changes []string) error {
 	isSet := map[string]bool{}
 	for _, change := range changes {
 		list, _ := splitAssignments(change) // ChangeSettings reports an error
+		if len(list) > 1 {                  // the value can be the text of a customer
+			return fmt.Errorf("%.64q has several settings; expected one KEY=VALUE at a time", change)
+		}
 		for _, a := range list {
 			if isSet[a.key] {
 				return fmt.Errorf("%.64q is given twice; expected it once, and a list with commas", a.key)

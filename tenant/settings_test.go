@@ -210,3 +210,11 @@ func BenchmarkMemoryOfSettings(b *testing.B) {
 		})
 	}
 }
+
+func TestValueHasNoFurtherSetting(t *testing.T) {
+	for change, isGood := range map[string]bool{"allow_from=10.0.0.1, 10.0.0.2": true, "body=": true, "allow_from=10.0.0.1 body=": false, "allow_from=10.0.0.1\nbody=0B": false} {
+		if err := CheckSingle([]string{change}); (err == nil) != isGood {
+			t.Errorf("%q: %v", change, err)
+		}
+	}
+}

@@ -14,7 +14,8 @@ func drainCommand(drain bool) *cobra.Command {
 		Short: "Take members out of service without breaking sessions",
 		Long: `Takes members out of service. They finish their requests, keep their sessions,
 and get no new ones. To use them again, run "jetway undrain". A drained member
-stays drained when it leaves and comes back.
+stays drained when it leaves and comes back. With affinity.mode: source, its
+clients go to other members at once.
 
 If your load balancers are peers (section standby), run the command on one of
 them; the others follow. Without peers, run it on each load balancer; it keeps

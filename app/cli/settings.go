@@ -20,7 +20,7 @@ func addSettingsFlag(c *cobra.Command) {
 // changedSettings returns the text of settings after the changes of --set.
 func changedSettings(c *cobra.Command, settings string) (_ string, err error) {
 	changes, _ := c.Flags().GetStringArray("set")
-	err = tenant.CheckRepeats(changes)
+	err = tenant.CheckSingle(changes)
 	for i := 0; i < len(changes) && err == nil; i++ {
 		settings, err = tenant.ChangeSettings(settings, changes[i])
 	}

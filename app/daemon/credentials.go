@@ -192,8 +192,23 @@ func checkLeftKeys(old, next *config.Config, before, after *tenant.List, revoked
 		_, outcome := l.Lookup([]byte(name), 0)
 		return outcome != tenant.Unknown
 	}
+	renamed := sync.OnceValue(func() map[tenant.ID]bool {
+		ids := map[tenant.ID]bool{}
+		after.Each(func(name []byte, f tenant.Facts) bool {
+			if !has(before, string(name)) {
+				ids[f.ID] = true
+			}
+			return true
+		})
+		return ids
+	})
+	isNew := func(name string) bool { // another ID alone can be a correction
+		was, outcome := before.Lookup([]byte(name), 0)
+		is, _ := after.Lookup([]byte(name), 0)
+		return outcome == tenant.Unknown || was.ID != is.ID && renamed()[was.ID]
+	}
 	name, hash := next.OfFiles.Keys.FindKept(old.OfFiles.Keys, func(name string, hash tenant.KeyHash) bool {
-		return !has(before, name) && has(after, name) && !revoked.LeftBy(hash).IsIn(after) && !revoked.Has(hash)
+		return has(after, name) && isNew(name) && !revoked.LeftBy(hash).IsIn(after) && !revoked.Has(hash)
 	})
 	if before == nil || name == "" {
 		return nil

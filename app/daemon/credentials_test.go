@@ -200,3 +200,18 @@ func TestNoticeOfEarlierSite(t *testing.T) {
 	lb.orders.restore(dir)
 	f(revocation, true)
 }
+
+func TestNameChangesHandsInOneEdit(t *testing.T) {
+	load := func(tenants string) *loadBalancer {
+		_, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "api-keys.csv": "beta," + strings.Repeat("ab", 32) + "\n", "tenants.csv": tenants})
+		return lb
+	}
+	old := load("beta,2\ncore,3\n")
+	for tenants, isRefused := range map[string]bool{"bolt,2\nbeta,9\n": true, "beta,9\n": false, "beta,3\ncore,2\n": false, "beta,2\nbolt,3\n": false} {
+		next := load(tenants)
+		err := checkLeftKeys(old.reloader.current.Load(), next.reloader.current.Load(), old.tenants.current().list, next.tenants.current().list, old.tenants.revoked)
+		if (err != nil) != isRefused {
+			t.Errorf("%q: %v", tenants, err)
+		}
+	}
+}

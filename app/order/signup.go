@@ -411,7 +411,7 @@ func (e *Env) changeSettings(t *stored.Tenant, changes []string) error {
 	if len(changes) == 0 {
 		return nil
 	}
-	if err := tenant.CheckRepeats(changes); err != nil {
+	if err := tenant.CheckSingle(changes); err != nil {
 		return inField("set", err)
 	}
 	var named []string
