@@ -68,6 +68,9 @@ func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
 	} else if r.Refusals.IsStopped && !s.hosts[host] { // it is here only to notice the removal of the host
 		m.store.update(host, func(r *record) { r.RetryAt = time.Now().Add(retryPauseMax).UTC() })
 		return
+	} else if r.Order != nil && r.distrusts(r.Order) {
+		m.endDistrustedOrder(ctx, s, &r)
+		return
 	}
 	var retryAfter time.Duration
 	within, cancel := context.WithTimeout(context.WithValue(ctx, retryAfterKey{}, &retryAfter), orderTimeout)
@@ -168,6 +171,23 @@ func (r *record) pauseAfter(err error, now time.Time) time.Duration {
 	return pause
 }
 
+// endDistrustedOrder revokes what it has issued. It has only two short tries, because clients get a revoked certificate meanwhile.
+func (m *Manager) endDistrustedOrder(ctx context.Context, s *settings, before *record) {
+	const failed = "cannot revoke the certificate of an earlier order: "
+	within, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	switch err := m.obtain(within, s.authority, before.Host); {
+	case err == nil, ctx.Err() != nil, errors.Is(err, errDoneElsewhere), errors.Is(err, errPeersBehind):
+	case !strings.HasPrefix(before.LastError, failed):
+		m.store.update(before.Host, func(r *record) {
+			r.LastError, r.RetryAt, r.RetryFrom = failed+describe(err), time.Now().Add(retryPauseMin).UTC(), s.Directory
+		})
+	default:
+		m.log.Error().Err(err).Str("host", before.Host).Msg("cannot revoke the certificate of an earlier order; others can have its key; ask the authority to revoke it")
+		m.store.update(before.Host, func(r *record) { r.Order, r.LastError = nil, "" })
+	}
+}
+
 // isStillNeeded reports whether to order a certificate for a host of a tenant. It forgets hosts
 // that have left the tenant directory.
 func (m *Manager) isStillNeeded(r record) bool {
@@ -258,11 +278,8 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	}
 	next.Directory, next.firstAt = a.cfg.Directory, time.Now()
 	if now.distrusts(pending) {
-		const failed = "cannot revoke the certificate of an earlier order"
-		if err := a.cfg.revoke(ctx, next); err != nil && !strings.HasPrefix(now.LastError, failed) {
-			return fmt.Errorf("%s: %w", failed, err)
-		} else if err != nil { // clients must not get the revoked one for longer
-			m.log.Error().Err(err).Str("host", host).Msg("cannot revoke the certificate of an earlier order; others can have its key; ask the authority to revoke it")
+		if err := a.cfg.revoke(ctx, next); err != nil {
+			return err
 		}
 	}
 	if i := now.Issued; now.distrusts(pending) || wasComplete && i != nil && !next.notBefore.After(i.notBefore) {
@@ -316,9 +333,13 @@ func (m *Manager) openOrder(ctx context.Context, a *authority, account acme.Acco
 		if o.Location = r.Order.URL; err == nil && o.Status != acme.StatusInvalid && (!r.distrusts(r.Order) || hasGotKey(&o)) {
 			return o, nil
 		}
-		if err != nil && !isProblem(err) { // the order can still be good
+		if err != nil && (!isProblem(err) || isProblem(err, "rateLimited")) { // the order can still be good
 			return o, err
 		}
+	}
+	if r.Order != nil && r.distrusts(r.Order) {
+		m.store.update(host, func(r *record) { r.Order = nil })
+		return acme.Order{}, errDoneElsewhere
 	}
 	wanted := acme.Order{Profile: a.cfg.Profile, Identifiers: []acme.Identifier{{Type: "dns", Value: host}}}
 	if i := r.Issued; i != nil && i.Directory == a.cfg.Directory {

@@ -287,3 +287,24 @@ func TestRevocationEndsEarlierOrder(t *testing.T) {
 		}
 	}
 }
+
+func TestStuckEarlierOrderGetsTwoTries(t *testing.T) {
+	m, s := fakeAuthority(t, Config{}, func(w http.ResponseWriter, path, _ string) {
+		if path == "/earlier" {
+			refuse(w, http.StatusTooManyRequests, "rateLimited")
+		} else {
+			io.WriteString(w, `{"status": "valid"}`)
+		}
+	})
+	base, _, _ := strings.Cut(s.Directory, "/dir")
+	m.store.update("a.de", func(r *record) {
+		r.Order = &order{Directory: s.Directory, URL: base + "/earlier"}
+		r.changeIssued(func(i *issued) { i.Revoked = true })
+	})
+	for _, stays := range []bool{true, false} {
+		m.attempt(t.Context(), s, "a.de")
+		if r := m.store.get("a.de"); (r.Order != nil) != stays || time.Until(r.RetryAt) > retryPauseMin {
+			t.Errorf("%+v", r.progress)
+		}
+	}
+}
