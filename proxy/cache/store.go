@@ -235,7 +235,7 @@ func (s *Store) put(e, old *entry, reserved int64, since moment) (why refusal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sh := s.shardOf(e.hash)
-	isLate := s.isOutdatedLocked(e, since) || old != nil && !old.isEvicted && s.isWithdrawnLocked(old) || slices.ContainsFunc(sh.entries[e.key], func(other *entry) bool { // only holders of s.mu change them
+	isLate := s.isOutdatedLocked(e, since) || old != nil && s.isWithdrawnLocked(old) || slices.ContainsFunc(sh.entries[e.key], func(other *entry) bool { // only holders of s.mu change them
 		return other != old && other.askedAt.After(e.askedAt) && other.sameVariant(e)
 	})
 	for _, other := range sh.entries[e.key] {
@@ -280,9 +280,9 @@ func (s *Store) put(e, old *entry, reserved int64, since moment) (why refusal) {
 	return none
 }
 
-// isWithdrawnLocked reports whether an entry is removed and has no successor.
+// isWithdrawnLocked reports whether an entry is removed, not for room, and has no successor.
 func (s *Store) isWithdrawnLocked(e *entry) bool {
-	return e.place == nil && !slices.ContainsFunc(s.shardOf(e.hash).entries[e.key], e.sameVariant)
+	return e.place == nil && !e.isEvicted && !slices.ContainsFunc(s.shardOf(e.hash).entries[e.key], e.sameVariant)
 }
 
 // leastUsed returns the oldest entry that had no hit, or else the oldest one.
