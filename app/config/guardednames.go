@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -24,6 +25,7 @@ type nameGuard struct {
 	hostRegex, pathRegex string
 	isFor                func(name string) bool    // only under AnyName
 	paths                *regexp.Regexp            // all that it guards, if path is only a sample
+	only                 string                    // see otherConditions
 	isLostAt             func(pattern string) bool // only for a host pattern of a cluster
 }
 
@@ -46,6 +48,11 @@ func (c *Config) GuardedNames() GuardedNames {
 	return all
 }
 
+// GuardsDomainOf reports whether a domain that lists a plan keeps any clients out.
+func (c *Config) GuardsDomainOf(plan string) bool {
+	return slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool { return slices.Contains(cl.Plans, plan) && c.guardsOf(&cl) != nil })
+}
+
 // guardsOf returns all hosts and paths at which a cluster keeps clients out, with or without a name in them.
 func (c *Config) guardsOf(cl *balancer.ClusterConfig) (list []nameGuard) {
 	filters := c.filters[cl.Key]
@@ -53,7 +60,7 @@ func (c *Config) guardsOf(cl *balancer.ClusterConfig) (list []nameGuard) {
 		if r := &filters.Rules[i]; r.IgnoresCase() {
 			m := &r.Match
 			list = append(list, nameGuard{service: cl.Service, host: hostOfRule(r), path: strings.ToLower(m.Path+m.Folder()) + m.Regex,
-				isFolder: m.Path+m.Regex == "", hostRegex: m.HeaderRegexes["host"], pathRegex: m.Regex})
+				isFolder: m.Path+m.Regex == "", hostRegex: m.HeaderRegexes["host"], pathRegex: m.Regex, only: otherConditions(*m)})
 		}
 	}
 	if len(list)+len(GuardKeys(&filters))+len(cl.AllowFrom)+len(cl.Listeners) == 0 {
@@ -106,6 +113,14 @@ func (c *Config) guardsAlike(old, next *balancer.ClusterConfig) bool {
 	return len(balancer.LostKeys(old, next, was.Guards(), is.Guards())) == 0 && reflect.DeepEqual(was.Rules, is.Rules) &&
 		!slices.ContainsFunc(was.Rules, func(r filter.Rule) bool { return r.Restricted }) &&
 		slices.EqualFunc(proofsIn(old.Service), proofsIn(next.Service), func(a, b tenant.Rule) bool { return reflect.DeepEqual(a, b) })
+}
+
+// otherConditions describes those beside host and path; empty: there are none.
+func otherConditions(m filter.Match) string {
+	m.Path, m.Prefix, m.Regex, m.Headers, m.HeaderRegexes = "", "", "", maps.Clone(m.Headers), maps.Clone(m.HeaderRegexes)
+	delete(m.Headers, "host")
+	delete(m.HeaderRegexes, "host")
+	return strings.TrimPrefix(m.String(), new(filter.Match).String())
 }
 
 func hostOfRule(r *filter.Rule) string {
@@ -175,6 +190,6 @@ func (all GuardedNames) LostBy(old, next string) (service string) {
 
 func (g nameGuard) isCoveredBy(other nameGuard, name string) bool {
 	hasPath := other.path == g.path || matcherOf(other.paths, g.path)(name)
-	return other.isLostAt == nil && g.service == other.service && (other.host == "" || other.host == g.host) &&
+	return other.isLostAt == nil && g.service == other.service && (other.only == "" || other.only == g.only) && (other.host == "" || other.host == g.host) &&
 		(!g.isFolder && hasPath || other.isFolder && (other.path == "" || strings.HasPrefix(g.path+"/", other.path+"/")))
 }

@@ -54,6 +54,8 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, own: {m
 		`^/t/ac`: "own", `^/t/([^/]+me)/\d{3}$`: "own", `^/t/b/.*|^/(t|api)/acme/x`: "own", `^\/t\/acme\/`: "own", `acme.*\.php$`: "own", `\.php$`: "", `^/t/acme/a|^/t/apex/a`: ""} {
 		f("hosts: [b.test], rules: [{path_regex: '"+expr+"', respond: 403}]", want)
 	}
+	f("hosts: [b.test], rules: [{path: /t/acme/a, respond: 403}, {path_regex: '/a$', methods: [PUT], respond: 403}]", "own")
+	f("hosts: [b.test], rules: [{path_regex: '(?-i)^/t/acme/A', respond: 403}, {path_regex: '^/t/[^/]+/a$', respond: 403}]", "own")
 	f("hosts: [b.test], rules: [{path_regex: '^/t/acme/.*', respond: 403}, {path_regex: '^/t/apex/.*', respond: 403}]", "")
 }
 

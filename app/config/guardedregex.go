@@ -38,7 +38,8 @@ func (g nameGuard) byRegex(r *tenant.Rule) (list []nameGuard) {
 		paths = append(paths, folder, folder+"/"+sample)
 		for i, c := range sample {
 			if c == '/' || c == '.' {
-				paths = append(paths, folder+"/"+strings.TrimPrefix(sample[i:], "/"))
+				below := folder + "/" + strings.TrimPrefix(sample[i:], "/")
+				paths = append(paths, below, below+"/a")
 			}
 		}
 	}
@@ -59,11 +60,13 @@ func matcherOf(regex *regexp.Regexp, places ...string) func(name string) bool {
 
 // matchesSomeHost reports whether an expression for Host probably matches that of a tenant.
 func matchesSomeHost(expr string, r *tenant.Rule) bool {
-	before, _, _ := strings.Cut(r.Host, "{tenant}")
+	before, after, _ := strings.Cut(r.Host, "{tenant}")
 	_, samples := withSamples(expr)
 	for _, g := range (nameGuard{hostRegex: expr}).byRegex(r) {
 		for _, sample := range samples {
-			if name, _, _ := strings.Cut(strings.TrimPrefix(sample, before), "."); g.isFor(name) || g.isFor("a") {
+			sample = strings.TrimPrefix(sample, before)
+			whole, isWhole := strings.CutSuffix(sample, after)
+			if name, _, _ := strings.Cut(sample, "."); g.isFor(name) || isWhole && g.isFor(whole) || g.isFor("a") {
 				return true
 			}
 		}
@@ -77,7 +80,7 @@ func withSamples(expr string) (*regexp.Regexp, []string) {
 	if err != nil {
 		return nil, nil
 	}
-	regex, _ := regexp.Compile("(?i)" + expr)
+	regex, _ := regexp.Compile("(?i)" + strings.ReplaceAll(expr, "(?-i", "(?i"))
 	return regex, samplesOf(tree)
 }
 

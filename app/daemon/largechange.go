@@ -145,7 +145,7 @@ func (t *tenantComponent) lossesBetween(old, next *config.Config, earlier stored
 		if plans[name] > earlier.plans[name] && tenant.HasPlan(old.Tenants.Plans, name) && !tenant.HasPlan(next.Tenants.Plans, name) {
 			lost := "limits and quotas"
 			if tenant.HasPlan(diff.Guards(old), name) {
-				lost = "guards (allow_from, rules or residency), " + lost
+				lost = "guards (allow_from, rules, domain or residency), " + lost
 			}
 			list = append(list, fmt.Sprintf("%d stored tenants lose the %s of plan %s", plans[name], lost, name))
 		}

@@ -113,14 +113,16 @@ func TestStartKeepsGuardOfPlan(t *testing.T) {
 		write := func(plan, planInFile string) {
 			os.WriteFile(filepath.Join(dir, "t.csv"), []byte("name,id,plan\nacme,1,"+planInFile+"\n"), 0o600)
 			plans := `plans: {` + plan + `: {` + setting + `}}`
-			rule := ""
+			inService := ""
 			if action, isRule := strings.CutPrefix(setting, "rule "); isRule {
-				plans, rule = `plans: {`+plan+`: {}}`, `{plans: [`+plan+`], `+action+`}`
+				plans, inService = `plans: {`+plan+`: {}}`, `rules: [{plans: [`+plan+`], `+action+`}], `
+			} else if guard, isDomain := strings.CutPrefix(setting, "domain "); isDomain {
+				plans, inService = `plans: {`+plan+`: {}}`, `domains: {vip: {plans: [`+plan+`], `+guard+`}}, `
 			} else if setting == "residency" {
 				plans = `plans: {` + plan + `: {}}, residency: [{sites: [eu], plans: [` + plan + `]}]}, loadbalancer: {site: eu, sites: {eu: {balancers: ["192.0.2.1:4700"]}}, site_link: {listen: ":4700", key_file: site.key}`
 				os.WriteFile(filepath.Join(dir, "site.key"), []byte(strings.Repeat("A", 43)+"=\n"), 0o600)
 			}
-			os.WriteFile(path, []byte(`{tenants: {directory: {file: t.csv}, `+plans+`}, services: {app: {rules: [`+rule+`], hosts: [app.test], members: ["192.0.2.2:80"]}}}`), 0o600)
+			os.WriteFile(path, []byte(`{tenants: {directory: {file: t.csv}, `+plans+`}, services: {app: {`+inService+`hosts: [app.test], members: ["192.0.2.2:80"]}}}`), 0o600)
 		}
 		write("gold", "gold")
 		cfg, err := config.Load(path)
@@ -148,6 +150,8 @@ func TestStartKeepsGuardOfPlan(t *testing.T) {
 	f("allow_from: [192.0.2.0/24]", "pro", "pro", false)
 	f("residency", "pro", "gold", true)
 	f("residency", "pro", "pro", false)
+	f("domain allow_from: [192.0.2.0/24]", "pro", "gold", true)
+	f("domain compress: true", "pro", "gold", false)
 	f("rule respond: 403", "pro", "gold", true)
 	f("rule compress: true", "pro", "gold", false)
 	f("allow_from: [192.0.2.0/24]", "gold", "", false)

@@ -14,7 +14,7 @@ import (
 
 // This file keeps a start or an upgrade from opening tenants to all clients or sites because their plan is renamed in only one place.
 
-var errOpensTenants = errors.New("its tenants lose its allow_from, rules or residency")
+var errOpensTenants = errors.New("its tenants lose its allow_from, rules, domain or residency")
 
 // mayOpenTenants reports whether checkPlanGuards can fail, without reading the tenants.
 func mayOpenTenants(old, next *config.Config) bool {

@@ -52,7 +52,7 @@ func AwaitedPlans(old, next *config.Config) []string {
 // Guards returns the plans that keep clients out, or tenants at their sites.
 func Guards(c *config.Config) []tenant.Plan {
 	return slices.DeleteFunc(slices.Clone(c.Tenants.Plans), func(p tenant.Plan) bool {
-		return !keepsOut(&p) && !isBound(c, &p) && !hasRule(c, &p, (*filter.Rule).IgnoresCase)
+		return !keepsOut(&p) && !isBound(c, &p) && !c.GuardsDomainOf(p.Name) && !hasRule(c, &p, (*filter.Rule).IgnoresCase)
 	})
 }
 
