@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -56,5 +57,28 @@ func TestRollbackAsksForEnds(t *testing.T) {
 	}
 	if err == nil || !strings.Contains(err.Error(), "the move has ended") {
 		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
+// TestFileOfStartGetsAnotherTry: the folder had an order that the peers have ended.
+func TestFileOfStartGetsAnotherTry(t *testing.T) {
+	for _, laterEdit := range []string{"", "# more\n"} {
+		r, isCareful := newReloadFixture(t), true
+		r.components = []component{{prepare: func(c *change) (commit, abort func(), err error) {
+			isCareful = c.careful
+			return nil, nil, nil
+		}}}
+		r.ofStart, r.awaitsOrders = r.current.Load(), func() bool { return true }
+		text, _ := os.ReadFile(r.ofStart.File)
+		os.WriteFile(r.ofStart.File, append(text, laterEdit...), 0o600)
+		r.files.SetOutdated(r.ofStart.File)
+		if r.filesChanged(); r.filesChanged() {
+			t.Error("it does not wait for the orders")
+		}
+		for _, want := range []bool{laterEdit != "", true} {
+			if err := r.reload(causeFileChanged); err != nil || isCareful != want {
+				t.Errorf("with %q, a large change waits: %t, %v", laterEdit, isCareful, err)
+			}
+		}
 	}
 }

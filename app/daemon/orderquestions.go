@@ -52,6 +52,9 @@ func (k *orderKeeper) handleQuestions() {
 
 // answer answers for this load balancer.
 func (k *orderKeeper) answer(ctx context.Context, q *orders.Question) (orders.Answer, error) {
+	if precedesState := q.Service != "" && q.To == "" && !q.Places; precedesState && q.Site == k.site() && k.CheckNamesStay() != nil {
+		return orders.Answer{MayRename: true}, nil
+	}
 	a, err := k.answerHere(ctx, q)
 	if k.lb.upgrading.Load() { // checked last: a process that starts later reads the order from the file
 		err = errors.New("it is being upgraded")

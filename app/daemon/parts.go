@@ -170,6 +170,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	lb.reloader.applied, lb.reloader.isAnybodyAway, lb.reloader.isUpgrading = lb.orders.Applied, lb.orders.IsAnybodyAway, lb.upgrading.Load
 	lb.reloader.neededOrders = lb.neededOrders
 	lb.reloader.saveFilesAge = lb.orders.saveFilesAge
+	lb.reloader.awaitsOrders = func() bool { return lb.orders.Store.Waiting() }
 	lb.reloader.catchUpOrders = func() { lb.orders.Store.CatchUpSettled(context.Background()) }
 	return lb, nil
 }

@@ -50,6 +50,7 @@ type reloader struct {
 	isAnybodyAway func() bool          // likewise
 	isUpgrading   func() bool          // see checkNoUpgrade
 	upgradesFile  atomic.Bool          // the last upgrade has begun with a changed file
+	awaitsOrders  func() bool          // see store.Store.Waiting
 	neededOrders  func() []neededOrder // of the configuration in use
 	catchUpOrders func()               // see store.Store.CatchUpSettled
 	saveFilesAge  func(stateDir string) error
@@ -69,7 +70,10 @@ type reloader struct {
 	// of them changes or appears, the configuration can be valid.
 	refusedFiles []string
 	awaitsPlans  *config.Config // a large change that is tried again when tenantComponent.hasMovedOn; nil: none
-	loadAgainAt  time.Time      // zero: the last reload has not failed for a shortage
+	// ofStart is the file that this start was to apply, but that would have ended orders of the folder. Peers can have ended them, so
+	// it gets one more try, however large its change is; nil: none.
+	ofStart     *config.Config
+	loadAgainAt time.Time // zero: the last reload has not failed for a shortage
 
 	saving      sync.Mutex     // guards all below
 	saved       *config.Config // the copy in the folder for state
@@ -138,6 +142,9 @@ const loadAgainPauseMax = 30 * time.Second
 func (r *reloader) filesChanged() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.ofStart != nil && r.awaitsOrders() {
+		return false
+	}
 	if old := r.current.Load(); r.awaitsPlans != nil && r.tenants.hasMovedOn(old, r.awaitsPlans) {
 		r.files.SetOutdated(old.File)
 	}
@@ -230,7 +237,8 @@ var errSwapped = errors.New("the files were replaced while they were read")
 func (r *reloader) applyLocked(cause string, mayRepeat bool) (losses []string, err error) {
 	defer r.recoverPanic(&err)
 	old := r.current.Load()
-	r.awaitsPlans = nil
+	ofStart := r.ofStart
+	r.awaitsPlans, r.ofStart = nil, nil
 	r.refusedFiles = append(config.FilesNamedIn(old.File), config.VariablesFile(old.File))
 	r.files.RecordBeforeLoad(append(old.AllFiles(), r.refusedFiles...))
 	next, err := loadNext(old)
@@ -242,6 +250,7 @@ func (r *reloader) applyLocked(cause string, mayRepeat bool) (losses []string, e
 	}
 	r.files.Add(next.AllFiles())
 	c := &change{old: old, next: next, careful: cause == causeFileChanged && !old.ApplyLargeChanges, undoes: cause == causeRollback, mayRepeat: mayRepeat}
+	c.careful = c.careful && (ofStart == nil || ofStart.HasFileChanged())
 	if c.undoes {
 		c.writtenAt, c.hash = r.committed.writtenAt, r.committed.hash
 	}

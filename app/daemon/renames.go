@@ -45,6 +45,6 @@ func checkRenamesSince(next *config.Config) (last *config.Config, err error) {
 		return nil, nil
 	}
 	return last, tryChangeOffline(last, next, func(t *tenantComponent, c *change) error {
-		return cmp.Or(t.checkRenames(c.routing), t.checkPlanGuards(c))
+		return cmp.Or(t.checkPlanGuards(c), t.checkRenames(c.routing)) // only the latter can pass by itself, see reloader.ofStart
 	})
 }

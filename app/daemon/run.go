@@ -99,6 +99,9 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 	if problem != nil {
 		lb.tenants.awaitPlansOfFile(cfg)
 	}
+	if errors.Is(problem, errEndsOrders) {
+		lb.reloader.ofStart, _ = loadNext(cfg) // the reloader reports the error
+	}
 	lb.program, lb.guard, lb.stateLock = program, guard, lock
 	if lb.manager, err = systemd.Connect(inherited); err != nil {
 		log.Warn().Err(err).Msg("cannot connect to systemd")

@@ -1,6 +1,7 @@
 package order
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -35,7 +36,7 @@ func maintenance() Kind {
 					if r.Ended {
 						return nil
 					}
-					return e.checkService(r.Key)
+					return cmp.Or(e.checkService(r.Key), e.CheckNamesStay())
 				},
 				Changed: func(_, r store.Record, _ store.Origin) {
 					m, on := decode[balancer.Maintenance](r)
@@ -71,7 +72,11 @@ func maintenance() Kind {
 		},
 		Warnings: func(e *Env) (list []problem.Problem) {
 			for _, r := range inEffect(e.Table(Maintenances)) {
-				list = append(list, problem.Maintenance.Sayf("service %s is in maintenance; \"jetway maintenance off %[1]s\" ends it", r.Key).OfService(r.Key))
+				but := ""
+				if len(e.Router.Table().HostsOf(r.Key)) == 0 && e.checkService(r.Key) != nil {
+					but = ", but does not exist here, so nothing is closed"
+				}
+				list = append(list, problem.Maintenance.Sayf("service %s is in maintenance%s; \"jetway maintenance off %[1]s\" ends it", r.Key, but).OfService(r.Key))
 			}
 			return list
 		},

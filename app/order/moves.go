@@ -60,6 +60,8 @@ func moves() Kind {
 				Check: func(r store.Record) error {
 					if m, on := decode[balancer.Move](r); on && !m.Begun && !e.Router.Table().HasDomain(m.Service, m.To) {
 						return fmt.Errorf("there is no domain %s; give all load balancers the same configuration first", m.To)
+					} else if on && !m.Begun {
+						return e.CheckNamesStay()
 					}
 					return nil
 				},

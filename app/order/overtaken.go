@@ -55,3 +55,11 @@ func (op *Op) checkNotOvertaken(c *Call, before []string) error {
 
 // mayGetOtherNames reports whether a new process is starting with a changed file. It checks its names only against the orders so far.
 func (e *Env) mayGetOtherNames() bool { return e.State() == Upgrading && e.HasFileChanged() }
+
+// CheckNamesStay refuses the order of a peer for a service or domain, for the same reason.
+func (e *Env) CheckNamesStay() error {
+	if e.mayGetOtherNames() {
+		return errors.New("it is being upgraded with a changed configuration; try again in a moment")
+	}
+	return nil
+}

@@ -141,3 +141,17 @@ func TestAbandonedChangeWaitsForNoTurn(t *testing.T) {
 		}
 	})
 }
+
+func TestPeerInUpgradeRefusesMaintenance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c, _ := cutOffPair(t)
+		routeTo(t, c, "app", "web")
+		check := maintenance().Records(c.Env).Check
+		for _, hasChanged := range []bool{false, true} {
+			c.State, c.HasFileChanged = func() State { return Upgrading }, func() bool { return hasChanged }
+			if err := check(store.Record{Key: "app"}); (err != nil) != hasChanged || check(store.Record{Key: "app", Ended: true}) != nil {
+				t.Errorf("its file has changed: %t, %v", hasChanged, err)
+			}
+		}
+	})
+}

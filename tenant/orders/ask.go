@@ -38,6 +38,7 @@ type Question struct {
 type Answer struct {
 	IsUnknown    bool   `json:"unknown,omitempty"`       // its site has no tenant with this name
 	LacksService bool   `json:"lacks_service,omitempty"` // it is of the same site, and does not have Question.Service
+	MayRename    bool   `json:"may_rename,omitempty"`    // it is of the same site, and a new process can lack Question.Service
 	FilesAt      int64  `json:"files_at,omitempty"`      // see Book.FilesAt
 	Name         string `json:"-"`
 
@@ -120,6 +121,9 @@ func (r *round) err() error {
 func (r *round) checkService(service string) error {
 	if i := slices.IndexFunc(r.answers, func(a Answer) bool { return a.LacksService }); i >= 0 {
 		return fmt.Errorf("%s has no service %s; give all load balancers the same configuration first, or name no service", r.answers[i].Name, service)
+	}
+	if i := slices.IndexFunc(r.answers, func(a Answer) bool { return a.MayRename }); i >= 0 {
+		return fmt.Errorf("%s is being upgraded with a changed configuration; try again in a moment", r.answers[i].Name)
 	}
 	return nil
 }
