@@ -7,6 +7,7 @@ import (
 
 	"jetway/app/admin"
 	"jetway/internal/store"
+	"jetway/tenant/orders"
 )
 
 // TestNoOrderEndsDuringRollback: the configuration that has followed an order is still in use while the rollback loads the earlier one.
@@ -79,6 +80,19 @@ func TestFileOfStartGetsAnotherTry(t *testing.T) {
 			if err := r.reload(causeFileChanged); err != nil || isCareful != want {
 				t.Errorf("with %q, a large change waits: %t, %v", laterEdit, isCareful, err)
 			}
+		}
+	}
+}
+
+// TestAnswersInUpgradeWithChangedFile: a pause must not take the warning for "no request in flight".
+func TestAnswersInUpgradeWithChangedFile(t *testing.T) {
+	_, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys})
+	lb.upgrading.Store(true)
+	lb.reloader.upgradesFile.Store(true)
+	for _, awaits := range []bool{false, true} {
+		a, err := lb.orders.answer(t.Context(), &orders.Question{Tenant: "acme", Service: "app", Await: awaits})
+		if a.MayRename == awaits || (err != nil) != awaits {
+			t.Errorf("for a pause: %t, %+v, %v", awaits, a, err)
 		}
 	}
 }

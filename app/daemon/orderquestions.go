@@ -52,7 +52,7 @@ func (k *orderKeeper) handleQuestions() {
 
 // answer answers for this load balancer.
 func (k *orderKeeper) answer(ctx context.Context, q *orders.Question) (orders.Answer, error) {
-	if precedesState := q.Service != "" && q.To == "" && !q.Places; precedesState && q.Site == k.site() && k.CheckNamesStay() != nil {
+	if precedesState := q.Service != "" && !q.Places && !q.Await; precedesState && q.Site == k.site() && k.CheckNamesStay() != nil {
 		return orders.Answer{MayRename: true}, nil
 	}
 	a, err := k.answerHere(ctx, q)
