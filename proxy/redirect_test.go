@@ -25,6 +25,7 @@ func TestRedirectsOfRewrittenHost(t *testing.T) {
 		w.WriteHeader(302)
 	}})
 	s.want("GET /\nTo: http://localhost:81/a", "Location: http://app.test/a\n")
+	s.want("GET /\nTo: http://localhost:80/a", "Location: http://app.test/a\n")
 	s.want("GET /\nTo: http://localhost:82/callback", "Location: http://localhost:82/callback\n")
 	s.want("GET /?a\nTo: http://localhost:81?a", "Location: http://localhost:81?a\n") // it would loop
 }

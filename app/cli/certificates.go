@@ -34,7 +34,7 @@ If Jetway has refused a renewed file, "jetway status" says why.` + c.Long
 	renew.Long = "Orders a new certificate for a host now. Clients get the old one until the new one\nis there." + renew.Long
 	renew.Example = "  jetway certificates renew shop.example.com"
 	revoke := certificateCommand("revoke HOST", "Revoke the certificate of a host and order a new one", "/revoke")
-	revoke.Long = "Tells the authority that others could have the private key of a host. Browsers then\nrefuse the certificate. Jetway orders a new one, with a new key. That waits while\nthe leading peer cannot save, and up to 10 minutes after a start without peers.\n\nRepeat the command after an error, and when a peer that was away is back: it can\nhave a later certificate. The key of the account at the authority stays." + revoke.Long
+	revoke.Long = "Tells the authority that others could have the private key of a host. Browsers then\nrefuse the certificate. Jetway orders a new one, with a new key. That waits while\nthe leading peer cannot save, and up to 10 minutes after a start without peers.\n\nRepeat the command after an error, and when a peer that was away is back: it can\nhave a later certificate. The key of the account at the authority stays.\nJetway also revokes what an unfinished order has issued, but after two failures\nit only logs an error." + revoke.Long
 	revoke.Example = "  jetway certificates revoke shop.example.com"
 	c.AddCommand(renew, revoke)
 	return c

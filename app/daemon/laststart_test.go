@@ -139,6 +139,10 @@ func TestStartKeepsGuardOfPlan(t *testing.T) {
 		if err := lb.reloader.checkFilesForUpgrade(); errors.Is(err, errOpensTenants) != isHeld {
 			t.Errorf("%s, %s, %s: an upgrade gets %v", setting, plan, planInFile, err)
 		}
+		next, _ := config.Load(path)
+		if err := lb.reloader.changeLocked(&change{old: cfg, next: next, isOfStart: true}, false); errors.Is(err, errOpensTenants) != isHeld {
+			t.Errorf("%s, %s, %s: the second try of a start gets %v", setting, plan, planInFile, err)
+		}
 		got, problem, err := LoadConfigOrSaved(path)
 		if err != nil || errors.Is(problem, errOpensTenants) != isHeld || (got.Tenants.Plans[0].Name == "gold") != (isHeld || plan == "gold") {
 			t.Errorf("%s, %s, %s: problem %v, error %v", setting, plan, planInFile, problem, err)

@@ -29,6 +29,7 @@ import (
 type change struct {
 	old, next *config.Config
 	careful   bool             // refuse a large change, because no operator has requested this one
+	isOfStart bool             // refuse only what a start would, see reloader.ofStart
 	undoes    bool             // next was in use a moment ago, so what it lacks is no mistake
 	mayRepeat bool             // end with errSwapped if that applies
 	writtenAt int64            // with undoes, that of the tenants file then
@@ -70,7 +71,7 @@ type reloader struct {
 	// of them changes or appears, the configuration can be valid.
 	refusedFiles []string
 	awaitsPlans  *config.Config // a large change that is tried again when tenantComponent.hasMovedOn; nil: none
-	// ofStart is the file that this start was to apply, but that would have ended orders of the folder. Peers can have ended them, so
+	// ofStart is the file that a start after a normal stop was to apply, but that would have ended orders of the folder. Peers can have ended them, so
 	// it gets one more try, however large its change is; nil: none.
 	ofStart     *config.Config
 	loadAgainAt time.Time // zero: the last reload has not failed for a shortage
@@ -250,7 +251,9 @@ func (r *reloader) applyLocked(cause string, mayRepeat bool) (losses []string, e
 	}
 	r.files.Add(next.AllFiles())
 	c := &change{old: old, next: next, careful: cause == causeFileChanged && !old.ApplyLargeChanges, undoes: cause == causeRollback, mayRepeat: mayRepeat}
-	c.careful = c.careful && (ofStart == nil || ofStart.HasFileChanged())
+	if c.careful && ofStart != nil && !ofStart.HasFileChanged() {
+		c.careful, c.isOfStart = false, true
+	}
 	if c.undoes {
 		c.writtenAt, c.hash = r.committed.writtenAt, r.committed.hash
 	}

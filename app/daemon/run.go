@@ -50,6 +50,7 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 		return err
 	}
 	logging.release = cfg.Compatibility
+	isFileMeant := errors.Is(problem, errEndsOrders) && wasStopped(cfg.StateDir, file, systemdContainer)
 	if problem != nil {
 		message := "restarted after a crash or reboot with a changed configuration; still using the previous one; check the file, then run jetway reload"
 		if errors.Is(problem, errEndsOrders) {
@@ -99,7 +100,7 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 	if problem != nil {
 		lb.tenants.awaitPlansOfFile(cfg)
 	}
-	if errors.Is(problem, errEndsOrders) {
+	if isFileMeant {
 		lb.reloader.ofStart, _ = loadNext(cfg) // the reloader reports the error
 	}
 	lb.program, lb.guard, lb.stateLock = program, guard, lock

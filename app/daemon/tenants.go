@@ -168,6 +168,8 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	}
 	if err == nil && c.careful {
 		err = checkLargeChange(c.old, c.next, t.current(), c.directory)
+	} else if err == nil && c.isOfStart {
+		err = t.checkPlanGuards(c)
 	}
 	if err != nil {
 		abort()
