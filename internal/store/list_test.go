@@ -407,7 +407,7 @@ func TestReturnThatOnlyGossipSees(t *testing.T) {
 func TestStopAwaitsSlowCopy(t *testing.T) {
 	scene(t, false, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
 		const count = 100
-		w.Distance.Store(int64(500 * time.Millisecond))
+		w.Distance.Store(int64(750 * time.Millisecond))
 		for i := range count {
 			of(b.Process).orders.Take(store.Here, store.Record{Key: fmt.Sprint(i), Version: store.Version{Number: time.Now().UnixMilli()}, Value: strings.Repeat("x", 50<<10)})
 		}

@@ -357,23 +357,24 @@ func TestRenameKeepsBillsApart(t *testing.T) {
 	f := newFleet(t, "eu")
 	f.moreTenants = "small0,20,small\n"
 	a := f.start().all[0]
-	send := func(name string, n int) (served int) {
+	oldKey, newKey := key(0)+"small0", key(0)+"namesake"
+	send := func(name, key string, n int) (served int) {
 		for range n {
-			if a.getWithKey(name) == "a" {
+			if a.request("GET", name+".app.test", "/", key) == "a" {
 				served++
 			}
 		}
 		return served
 	}
-	send("small0", 7)
-	a.WriteFile(t, "api-keys.csv", "tenant,sha256\nsmall0,"+hashOf(key(0)+"small0")+"\nsmall1,"+hashOf(key(0)+"small1")+"\n"+strings.Join(func() (lines []string) {
+	send("small0", oldKey, 7)
+	a.WriteFile(t, "api-keys.csv", "tenant,sha256\nsmall0,"+hashOf(newKey)+"\nsmall1,"+hashOf(oldKey)+"\n"+strings.Join(func() (lines []string) {
 		for n := range keyCount {
 			lines = append(lines, "acme,"+hashOfKey(n))
 		}
 		return lines
 	}(), "\n"))
 	a.edit(t, "tenants.csv", "small0,20,small\n", "small1,20,small\nsmall0,21,small\n")
-	if renamed, fresh := send("small1", 5), send("small0", 12); renamed != 3 || fresh != 10 {
+	if renamed, fresh := send("small1", oldKey, 5), send("small0", newKey, 12); renamed != 3 || fresh != 10 {
 		t.Errorf("the quotas admit %d and %d requests", renamed, fresh)
 	}
 	for flags, want := range map[string]string{"": "[small0 7 20 small small0 10 21 small small1 3 20 small]", "--tenant small0": "[small0 10 21 small]", "--tenant small1": "[small0 7 20 small small1 3 20 small]"} {

@@ -211,6 +211,11 @@ type result struct {
 
 func (r result) isConfirmed() bool { return r.status == 200 && len(r.Lacking) == 0 }
 
+// isRefused reports whether the order must have no effect. Without a response that is open, and a process that was replaced meanwhile says so.
+func (r result) isRefused() bool {
+	return r.status != 200 && r.status != 0 && !strings.Contains(r.text, "may or may not last")
+}
+
 func (r result) err() error {
 	if r.status == 200 {
 		return nil

@@ -129,7 +129,7 @@ func (h *history) order(k kind, n int, b *balancer, reach []*balancer) {
 	r := k.give(b, n)
 	o.until, o.isInDatabase = h.now(), h.hasDatabase && r.status == 200 && !r.NotInDatabase
 	h.say("%s %s %d, to be %s, sent %.3f: %d %s", b.name, k.name, n, k.effect(n), o.from.Seconds(), r.status, brief(r))
-	if r.status != 200 && r.status != 0 {
+	if r.isRefused() {
 		return
 	}
 	byName := !slices.ContainsFunc(r.Lacking, func(name string) bool { return !strings.HasPrefix(name, "lb") }) // else it was never reached
