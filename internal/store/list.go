@@ -323,7 +323,7 @@ func (s *Store) Stop(ctx context.Context, handOver func(ctx context.Context, hei
 	}
 	heirName, err := s.leaveToPeer(ctx, r, handOver)
 	if heirName == "" && err != nil { // its folder may end with it, so peers that have just failed get another try
-		for s.isCopyingWithPeer() && loop.Pause(ctx, reconnectEvery) {
+		for upTo := s.newest(); s.isCopyingWithPeer(upTo) && loop.Pause(ctx, reconnectEvery); {
 		}
 		if r = s.Ask(ctx, Question{Topic: topicConfigured, Body: []byte(s.node), only: s.connected()}); mustStay(r) {
 			return ""
@@ -348,13 +348,14 @@ func (s *Store) Stop(ctx context.Context, handOver func(ctx context.Context, hei
 }
 
 // isCopyingWithPeer reports whether an exchange that is too long for a question makes progress, and no database can be the heir.
-func (s *Store) isCopyingWithPeer() bool {
+// An exchange that began before the change upTo can be complete without it.
+func (s *Store) isCopyingWithPeer(upTo uint64) bool {
 	contacts, hasDatabase := s.contacts(), s.HasDatabase()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !hasDatabase && slices.ContainsFunc(contacts, func(c Contact) bool {
 		l := s.linkLocked(c)
-		return c.Path == Peer && !c.IsSelf && c.Problem == "" && !l.inStep && time.Since(l.repliedAt) < 2*askTimeout
+		return c.Path == Peer && !c.IsSelf && c.Problem == "" && (!l.inStep || l.sent < upTo) && time.Since(l.repliedAt) < 2*askTimeout
 	})
 }
 
