@@ -193,7 +193,7 @@ func baseURLFromAddress(address string) (string, error) {
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
 			return "", errors.New("expected host:port or http://host:port")
 		}
-		return u.Scheme + "://" + u.Host + strings.TrimSuffix(u.EscapedPath(), "/"), nil
+		return (&url.URL{Scheme: u.Scheme, Host: u.Host}).String() + strings.TrimSuffix(u.EscapedPath(), "/"), nil
 	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || port == "" {
@@ -202,7 +202,7 @@ func baseURLFromAddress(address string) (string, error) {
 	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() {
 		host = "127.0.0.1" // it listens on all addresses, including this one
 	}
-	return "http://" + net.JoinHostPort(host, port), nil
+	return (&url.URL{Scheme: "http", Host: net.JoinHostPort(host, port)}).String(), nil
 }
 
 // call sends a request and returns the body of the response. If the API refuses

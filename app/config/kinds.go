@@ -97,7 +97,7 @@ func kinds() map[string]kind {
 		"redirect status":        patternKind("status", 3, `30[12378]`, "301, 302, 303, 307 or 308"),
 		"Host header":            patternKind("host", 260, `(\w([\w.-]*\w)?|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?`, "a name such as app.internal or app.internal:8080"),
 		"email":                  patternKind("address", 254, `[^@\s,]+@[^@\s,]+`, "an address such as admin@shop.example.com"),
-		"URL":                    patternKind("URL", textSizeMax, `https?://[^ #]*`, "an address that begins with http:// or https://"),
+		"URL":                    patternKind("URL", textSizeMax, `https?://[^ #]*`, "an address that begins with http:// or https://, without spaces or #"),
 		"encoding":               patternKind("encoding", 4, `zstd|br|gzip`, "zstd, br or gzip"),
 		"origin":                 textKind("origin", filter.ParseOrigin),
 		"name or *":              patternKind("name", 128, `\*|[\w.-]+`, `the name of one method or header, or "*"`),

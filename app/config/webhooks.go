@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"jetway/app/webhook"
+	"jetway/internal/outbound"
 	"jetway/internal/problem"
 )
 
@@ -21,7 +22,7 @@ func (d *decoder) checkWebhooks(c *Config) {
 		w := &c.Webhooks[i]
 		switch u, err := url.Parse(w.URL); {
 		case d.at(&w.URL) == nil:
-		case err != nil || u.Hostname() == "" || !hasValidPort(u):
+		case err != nil || u.Hostname() == "" || !outbound.HasValidPort(u):
 			d.problem(d.at(&w.URL), "the url of the webhook is invalid", "an address such as https://app.example.com/hooks/jetway")
 		case u.User != nil:
 			d.problem(d.at(&w.URL), "the url of the webhook has a user or password", "none; the signature says who has sent an event")
@@ -44,9 +45,4 @@ func (d *decoder) checkWebhooks(c *Config) {
 			d.problem(d.at(&w.Secret), "the webhook "+problem.Of(err).What, problem.Of(err).Want)
 		}
 	}
-}
-
-func hasValidPort(u *url.URL) bool {
-	_, err := parsePort(cmp.Or(u.Port(), "80"))
-	return err == nil
 }

@@ -128,7 +128,7 @@ type outcome struct {
 
 // post makes one attempt. It is signed anew, because receivers refuse old signatures.
 func (r *receiver) post(ctx context.Context, eventType, id, body string) outcome {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, r.URL, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, outbound.Escape(r.URL), strings.NewReader(body))
 	var resp *http.Response
 	if err == nil {
 		now := strconv.FormatInt(time.Now().Unix(), 10)

@@ -19,6 +19,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/internal/loop"
+	"jetway/internal/outbound"
 	"jetway/internal/pemfile"
 	"jetway/internal/problem"
 	"jetway/proxy/http1"
@@ -75,8 +76,8 @@ func newAuthService(s *ForwardAuth, env *Env) (*authService, error) {
 		a.name, a.cluster, a.target = "domain "+s.Domain, s.ClusterID(), cmp.Or(s.Path, "/")
 		return a, nil
 	}
-	u, err := url.Parse(s.URL)
-	if err != nil || u.Hostname() == "" || u.User != nil {
+	u, err := url.Parse(outbound.Escape(s.URL))
+	if err != nil || u.Hostname() == "" || !outbound.HasValidPort(u) || u.User != nil {
 		return nil, problem.New("url is no address of a service", "one without a password, such as http://127.0.0.1:4180/oauth2/auth")
 	}
 	a.name, a.host, a.target = u.Scheme+"://"+u.Host+u.EscapedPath(), u.Host, u.RequestURI()

@@ -79,7 +79,7 @@ func (c *HTTP) Check() error {
 		}
 	}
 	u, err := neturl.Parse(strings.ReplaceAll(c.URL, tenantPlaceholder, "t"))
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.Fragment != "" {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || !outbound.HasValidPort(u) || u.User != nil || u.Fragment != "" {
 		return problem.New("cannot use the URL", `http:// or https://, a host and a path, such as "https://directory.example.com/tenants/{tenant}"`)
 	}
 	before, _, ok := strings.Cut(c.URL, tenantPlaceholder)
@@ -191,7 +191,7 @@ func (s *httpSource) get(ctx context.Context, url string) ([]byte, error) {
 		}
 		return err
 	}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, url, nil)
+	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, outbound.Escape(url), nil)
 	if err != nil {
 		return nil, err
 	}

@@ -327,7 +327,7 @@ func (s *keySet) discover(ctx context.Context) error {
 }
 
 func (s *keySet) get(ctx context.Context, address string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, outbound.Escape(address), nil)
 	if err != nil {
 		return nil, err
 	}

@@ -107,7 +107,7 @@ func (d *webhookDriver) post(ctx context.Context, o Order) (out []byte, err erro
 // postOnce posts an order once. again reports whether to retry, because the
 // order may not have arrived.
 func (d *webhookDriver) postOnce(ctx context.Context, o *Order, body []byte) (out []byte, again bool, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, d.cfg.URL, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, outbound.Escape(d.cfg.URL), bytes.NewReader(body))
 	if err != nil {
 		return nil, false, fmt.Errorf("cannot post to the webhook: %w", err)
 	}
