@@ -328,6 +328,11 @@ func (t *Table) HostsOf(services ...string) (list []*Host) {
 	return list
 }
 
+// ServesHost reports whether a service has a host pattern.
+func (t *Table) ServesHost(service, pattern string) bool {
+	return slices.ContainsFunc(t.HostsOf(service), func(h *Host) bool { return h.Pattern == pattern })
+}
+
 // ClusterIn returns the cluster of a domain that has this host; nil: there is none.
 func (h *Host) ClusterIn(domain string) *Cluster { return h.byDomain[domain] }
 

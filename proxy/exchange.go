@@ -178,7 +178,7 @@ func (x *exchange) awaitRestart(table *balancer.Table) bool {
 	if !a.refused || !a.foundRestart || x.touched || !a.mayRepeat(false) || !r.mayWait() {
 		return false
 	}
-	p, by := a.endpoint.ConnPool.(*endpointPool), r.waitUntil(r.startedAt, restartWait)
+	p, by := a.endpoint.ConnPool.(*endpointPool), r.waitUntil(r.startedAt.Add(r.counted.queueTime), restartWait)
 	defer r.watch.stop(r.conn, nil)
 	for failedAt := time.Since(p.pools.epoch); ; {
 		if r.conn.left.Load() || !time.Now().Before(by) {

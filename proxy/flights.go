@@ -27,8 +27,15 @@ type flights struct {
 }
 
 type flightKey struct {
-	tenant, service string
-	id              tenant.ID
+	tenant string
+	id     tenant.ID
+	routedTo
+}
+
+// routedTo is where a request was routed. A reload can give its host to another service.
+type routedTo struct {
+	service string
+	host    string // empty: an added one, which belongs to no service
 }
 
 type flightShard struct {
@@ -43,13 +50,14 @@ type flight struct {
 	prev, next *flight
 	tenant     []byte    // its name when the request was routed
 	id         tenant.ID // 0: the directory did not have it
-	service    string
-	writes     bool // it could change something
-	isCall     bool // gRPC, whose calls can be streams
+	routedTo
+	writes bool // it could change something
+	isCall bool // gRPC, whose calls can be streams
 
-	state  atomic.Int32
-	mc     atomic.Pointer[memberConn] // nil: it uses none now
-	upload atomic.Pointer[upload]     // that its member has confirmed before its end; nil: none
+	state   atomic.Int32
+	mc      atomic.Pointer[memberConn] // nil: it uses none now
+	upload  atomic.Pointer[upload]     // that its member has confirmed before its end; nil: none
+	endWait atomic.Pointer[func()]     // takes it out of a queue; nil: it is in none
 }
 
 // The states of a flight.
@@ -152,7 +160,7 @@ func (fs *flights) abandon(f *flight, d time.Duration) {
 		maps.DeleteFunc(fs.abandoned, func(_ flightKey, until time.Time) bool { return !now.Before(until) })
 		fs.tidyAt = 2*len(fs.abandoned) + 64
 	}
-	if key := (flightKey{string(f.tenant), f.service, f.id}); now.Add(d).After(fs.abandoned[key]) {
+	if key := (flightKey{string(f.tenant), f.id, f.routedTo}); now.Add(d).After(fs.abandoned[key]) {
 		fs.abandoned[key] = now.Add(d)
 	}
 }
@@ -160,17 +168,25 @@ func (fs *flights) abandon(f *flight, d time.Duration) {
 // TenantLoad returns what this process has of a tenant in a service; empty: in all. With cut, it ends the requests
 // whose end does not hide work of a member: reads, streams, and those that were not sent yet.
 //
-// A request can be older than the tenant's name or than its ID, so each of them is enough. id can be 0.
+// A request can be older than the tenant's name or than its ID, so each of them is enough. id can be 0. If its host has left its
+// service since, it counts for every service.
 func (s *Server) TenantLoad(name string, id tenant.ID, service string, cut bool) (l orders.Load) {
-	counts := func(hasName bool, itsID tenant.ID, itsService string) bool {
-		return (hasName || id != 0 && itsID == id) && (service == "" || service == itsService)
+	hasMoved := map[routedTo]bool{}
+	mayBeInService := func(to routedTo) bool {
+		if _, isKnown := hasMoved[to]; !isKnown {
+			hasMoved[to] = to.host != "" && !s.router.Table().ServesHost(to.service, to.host)
+		}
+		return hasMoved[to]
+	}
+	counts := func(hasName bool, itsID tenant.ID, to routedTo) bool {
+		return (hasName || id != 0 && itsID == id) && (service == "" || service == to.service || mayBeInService(to))
 	}
 	fs, abandoned := &s.flights, s.router.Table().Tenants().Pause().Abandoned
 	for i := range fs.shards {
 		shard := &fs.shards[i]
 		shard.mu.Lock()
 		for f := shard.first; f != nil; f = f.next {
-			if !counts(string(f.tenant) == name, f.id, f.service) || f.isCut() {
+			if !counts(string(f.tenant) == name, f.id, f.routedTo) || f.isCut() {
 				continue
 			}
 			if l.InFlight++; cut && f.state.Load() == flightFree && !f.owesBody() && f.state.CompareAndSwap(flightFree, flightCut) {
@@ -181,6 +197,8 @@ func (s *Server) TenantLoad(name string, id tenant.ID, service string, cut bool)
 						fs.abandon(f, min(settleTime, abandoned))
 					}
 					go mc.abandon() // with TLS it can block
+				} else if endWait := f.endWait.Load(); endWait != nil {
+					(*endWait)()
 				}
 			}
 		}
@@ -189,7 +207,7 @@ func (s *Server) TenantLoad(name string, id tenant.ID, service string, cut bool)
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	for key, until := range fs.abandoned {
-		if counts(key.tenant == name, key.id, key.service) && time.Now().Before(until) {
+		if counts(key.tenant == name, key.id, key.routedTo) && time.Now().Before(until) {
 			l.Abandoned++
 		}
 	}

@@ -68,9 +68,7 @@ func (s *Server) LeaveClients(ctx context.Context) {
 	s.leavesClients.Store(true)
 	s.DisableKeepAlives(true)
 	by := time.Now().Add(s.activeConfig.Load().Timeouts.Drain)
-	s.mu.Lock()
-	s.drainBy = by
-	s.mu.Unlock()
+	s.drainBy.Store(&by)
 	tick := time.NewTicker(leavePoll)
 	defer tick.Stop()
 	for s.conns.len() > 0 && time.Now().Before(by) {

@@ -70,6 +70,8 @@ func (r *request) awaitMember() fault {
 	switch result, queued := r.wait(empty, r.decision.AwaitMember); {
 	case r.conn.left.Load():
 		return clientGone
+	case result != fair.Started && r.flight.isCut():
+		return tenantPaused
 	case result == fair.Started:
 		return noFault
 	case !empty:
@@ -98,6 +100,8 @@ func (r *request) takePlace(tried []*balancer.Upstream, last *balancer.Endpoint)
 		switch {
 		case r.conn.left.Load():
 			return nil, clientGone
+		case result != fair.Started && r.flight.isCut():
+			return nil, tenantPaused
 		case result == fair.Started && r.hasLeft(e), // the queue of a cluster that is gone does not end for this
 			result == fair.Started && d.IsStranded(r.conn.recentTime.UnixNano()):
 			d.ReleasePlace(false, time.Now)
@@ -175,7 +179,7 @@ func (r *request) countRefused() {
 }
 
 // awaitResult waits for the result of a queued request. Most get it soon. Otherwise, it also
-// watches whether the client leaves, and gives up at timeouts.total.
+// watches whether the client leaves, and gives up at timeouts.total or when a pause cuts it off.
 func (r *request) awaitResult(cancel func(), result chan fair.Result) (is fair.Result) {
 	timer := time.NewTimer(clientWatchDelay)
 	defer timer.Stop()
@@ -186,6 +190,10 @@ func (r *request) awaitResult(cancel func(), result chan fair.Result) (is fair.R
 	}
 	if !r.endBy.IsZero() {
 		defer time.AfterFunc(time.Until(r.endBy), cancel).Stop()
+	}
+	defer r.flight.endWait.Store(nil)
+	if r.flight.endWait.Store(new(cancel)); r.flight.isCut() {
+		cancel()
 	}
 	r.watchClient(cancel)
 	is = <-result

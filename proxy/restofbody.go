@@ -100,7 +100,7 @@ func (u *upload) discardWhenSent(mc *memberConn) {
 		return
 	}
 	fs, abandoned := &r.server.flights, r.table.Tenants().Pause().Abandoned
-	f := &flight{tenant: bytes.Clone(r.flight.tenant), id: r.flight.id, service: r.flight.service}
+	f := &flight{tenant: bytes.Clone(r.flight.tenant), id: r.flight.id, routedTo: r.flight.routedTo}
 	f.state.Store(flightAwaited)
 	// The same shard, because a pause that counts must see this one or the request.
 	fs.enter(f, r.conn.shardKey)

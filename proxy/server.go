@@ -99,11 +99,11 @@ type Server struct {
 	tracer              *trace.Tracer    // set before Run; nil: none
 	addedCerts          atomic.Pointer[AddedCertificates]
 	addresses           atomic.Pointer[[]net.Addr]
-	http3Secret         func() [32]byte // set before Listen; nil: a random one
-	fullSites           sync.Map        // from siteCluster to fullSite
+	drainBy             atomic.Pointer[time.Time] // end of the time for running requests; nil: timeouts.drain from the end of Run's context
+	http3Secret         func() [32]byte           // set before Listen; nil: a random one
+	fullSites           sync.Map                  // from siteCluster to fullSite
 
 	mu             sync.Mutex // serialises Listen, Prepare and the start of Run; guards all below
-	drainBy        time.Time  // end of the time for running requests; zero: timeouts.drain from the end of Run's context
 	listeners      []*listener
 	udpPorts       map[string]*udpPort // for HTTP/3, by the address of their listener
 	listens        bool                // from Listen until Run ends
@@ -305,8 +305,8 @@ func (s *Server) Run(ctx context.Context) error {
 		p.serveFor(nil)
 	}
 	wait := s.activeConfig.Load().Timeouts.Drain
-	if !s.drainBy.IsZero() {
-		wait = max(time.Until(s.drainBy), 2*lastRequestWait)
+	if by := s.drainBy.Load(); by != nil {
+		wait = max(time.Until(*by), 2*lastRequestWait)
 	}
 	s.mu.Unlock()
 	loops.Wait()

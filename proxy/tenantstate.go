@@ -182,7 +182,10 @@ func (r *request) enterFlight() *balancer.Table {
 	}
 	f := &r.flight
 	f.tenant, f.id = r.decision.Tenant.Name(), r.decision.Tenant.Identity()
-	f.service, f.writes, f.isCall = r.decision.Service(), !r.changesNothing(), r.grpc.is
+	f.routedTo, f.writes, f.isCall = routedTo{service: r.decision.Service()}, !r.changesNothing(), r.grpc.is
+	if h := r.decision.Host; h != nil && h.Service != "" {
+		f.host = h.Pattern
+	}
 	r.server.flights.enter(f, r.conn.shardKey)
 	return r.server.router.Table()
 }
@@ -270,6 +273,9 @@ func (r *request) waitWhile(waits func() bool, poll time.Duration, by time.Time,
 	for changed := book.Changed(); waits(); changed = book.Changed() {
 		if last := time.Now().Add(r.config.Timeouts.Drain / 4); r.server.draining.Load() && last.Before(by) {
 			by = last // the client gets a response before Jetway closes its connection
+		}
+		if end := r.server.drainBy.Load(); end != nil && end.Before(by) { // likewise in an upgrade
+			by = *end
 		}
 		if !time.Now().Before(by) {
 			return late

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"os"
 	"strings"
 	"testing"
@@ -93,6 +94,23 @@ func TestAnswersInUpgradeWithChangedFile(t *testing.T) {
 		a, err := lb.orders.answer(t.Context(), &orders.Question{Tenant: "acme", Service: "app", Await: awaits})
 		if a.MayRename == awaits || (err != nil) != awaits {
 			t.Errorf("for a pause: %t, %+v, %v", awaits, a, err)
+		}
+	}
+}
+
+// TestOldProcessWithoutServiceIsNeverQuiet: an upgrade can have renamed the service of the pause.
+func TestOldProcessWithoutServiceIsNeverQuiet(t *testing.T) {
+	for _, service := range []string{"app", "shop"} {
+		_, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys})
+		replaced, replace := context.WithCancel(t.Context())
+		lb.replaced = replaced
+		lb.orders.book.Merge(lb.orders.idOf, &orders.Record{Tenant: "acme", ChangedAt: 1, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Holding, Service: service}})
+		isQuiet := func() bool {
+			return lb.orders.load(t.Context(), "acme", &orders.Question{Tenant: "acme", ID: 1}).IsQuiet()
+		}
+		before := isQuiet()
+		if replace(); !before || isQuiet() != (service == "app") {
+			t.Errorf("%s is quiet: %t, then %t", service, before, isQuiet())
 		}
 	}
 }

@@ -79,7 +79,7 @@ func (k *orderKeeper) answerHere(ctx context.Context, q *orders.Question) (a ord
 	if tenants := lb.router.Table().Tenants(); q.ID > 0 && q.Site != k.site() && !q.Refresh {
 		a.IsUnknown = tenants.HasDirectory() && tenants.Peek(name).Outcome == tenant.Unknown
 	}
-	a.LacksService = q.Service != "" && q.Site == k.site() && !slices.ContainsFunc(lb.router.Table().Clusters(), func(c *balancer.Cluster) bool { return c.Config.Service == q.Service })
+	a.LacksService = q.Service != "" && q.Site == k.site() && !k.hasService(q.Service)
 	if t, f := lb.router.Table(), new(tenant.Found); (q.Places || q.To != "") && t.Tenants().ResolveName(f, name, time.Now().UnixNano()) == nil {
 		if q.Places && f.Outcome != tenant.LookupFailed {
 			if a.Places, a.Settled = t.PlacesOf(f); lb.reloader.rollingBack.Load() {
@@ -99,6 +99,10 @@ func (k *orderKeeper) answerHere(ctx context.Context, q *orders.Question) (a ord
 		err = k.addOldProcess(ctx, q, &a)
 	}
 	return a, err
+}
+
+func (k *orderKeeper) hasService(name string) bool {
+	return slices.ContainsFunc(k.lb.router.Table().Clusters(), func(c *balancer.Cluster) bool { return c.Config.Service == name })
 }
 
 // nameOf returns the name that the tenant of a question has here. A new one may not have arrived yet.
@@ -138,6 +142,9 @@ func (k *orderKeeper) load(ctx context.Context, name string, q *orders.Question)
 		l = k.lb.server.TenantLoad(name, id, pause.Service, q.Cut && isPaused)
 		if ended := k.lb.beforeEnded.Load(); ended != nil && time.Since(*ended) < k.lb.router.Table().Tenants().Pause().Abandoned {
 			l.Abandoned++ // the members may still work on writes that only the process before this one knew
+		}
+		if isPaused && pause.Service != "" && k.lb.replaced.Err() != nil && !k.hasService(pause.Service) {
+			l.Abandoned++ // this process can serve it by another name, until it ends
 		}
 		if l.IsQuiet() || !q.Await || !isPaused || time.Since(began) >= quietWait || !loop.Pause(ctx, 2*time.Millisecond) {
 			return l

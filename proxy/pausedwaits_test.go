@@ -1,0 +1,56 @@
+package proxy_test
+
+import (
+	"strings"
+	"testing"
+
+	"jetway/tenant/orders"
+	"jetway/test/harness"
+)
+
+// TestPauseFindsRequestOfMovedHost: the request was routed before a reload gave its host to the paused service.
+func TestPauseFindsRequestOfMovedHost(t *testing.T) {
+	t.Parallel()
+	service := func(name, host string) string {
+		return name + `: {hosts: ["` + host + `"], collect_body: 1MiB, domains: {web: {}}}`
+	}
+	for after, want := range map[string]int{
+		service("shop", "*.app.test"):                                   1,
+		service("shop", "*.app.test") + ", " + service("app", "a.test"): 1,
+		service("shop", "a.test") + ", " + service("app", "*.app.test"): 0,
+	} {
+		s := start(t, plan{services: service("app", "*.app.test")})
+		c := s.beginUpload("acme.app.test")
+		s.reload(plan{services: after})
+		if got := s.TenantLoad("acme", 1, "shop", false).InFlight; got != want {
+			t.Errorf("with %s, %d are in flight", after, got)
+		}
+		c.endUpload()
+	}
+}
+
+func TestPauseEndsWaitForFirstMember(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: ["*.app.test"], min_app_instances: 0, autoscale: {driver: {exec: {start: ["true"], stop: ["true"]}}}, domains: {web: {}}}`})
+	s.router.SetMembers(nil)
+	c := s.dial()
+	c.send("POST acme.app.test/")
+	harness.Eventually(t, "it waits", func() bool { return s.router.Table().Clusters()[0].State.LoadMeter.Queued() == 1 })
+	s.TenantLoad("acme", 1, "", true)
+	if got := c.receive("POST").String(); !strings.Contains(got, "tenant_paused") {
+		t.Error(got)
+	}
+}
+
+func TestHeldRequestGetsResponseInUpgrade(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{balancer: "timeouts: {drain: 1s},", tenants: "pause: {time: 10m}", services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`})
+	s.order(orders.Record{ChangedAt: 1, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Holding}})
+	c := s.dial()
+	c.send("POST acme.app.test/")
+	harness.Eventually(t, "it is held", func() bool { return s.HeldRequests()["acme"] == 1 })
+	s.LeaveClients(t.Context())
+	if got := c.receive("POST").String(); !strings.Contains(got, "tenant_paused") {
+		t.Error(got)
+	}
+}
