@@ -206,7 +206,8 @@ func awaitRelease(c *cobra.Command, cl *client, service string, first *order.Rel
 
 // emptyStepNote says what to do if a release can wait forever, because it has taken no tenant.
 func emptyStepNote(s *release.Status) string {
-	if p := s.Progress; p.Verdict != release.Unknown || p.Shares.Tenants == 0 || p.Shares.TenantsTaken > 0 {
+	namesSome := slices.ContainsFunc(s.Stages, func(s balancer.Stage) bool { return len(s.Tenants) > 0 }) // the figures can be from before that
+	if p := s.Progress; namesSome || p.Verdict != release.Unknown || p.Shares.Tenants == 0 || p.Shares.TenantsTaken > 0 {
 		return ""
 	}
 	return fmt.Sprintf(`; this step has no tenant, so go on with "jetway release advance %s", or add one with --tenants`, s.Service)

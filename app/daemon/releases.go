@@ -12,7 +12,8 @@ import (
 
 func (lb *loadBalancer) newReleases(cfg *config.Config) {
 	lb.releases = release.New(release.Options{Router: lb.router, Usage: lb.usage, Peers: lb.mesh, Ready: func() bool { return lb.ready.Load() && !lb.orders.Store.Waiting() }, Log: lb.log,
-		Store: lb.orders.Store, Scaler: lb.scaler, Node: lb.node, Members: membersForReleases(cfg), Site: lb.orders.site, Unreached: lb.unreachedPeers, OnChange: lb.orders.AnnounceRelease})
+		Store: lb.orders.Store, Scaler: lb.scaler, Node: lb.node, Members: membersForReleases(cfg), Site: lb.orders.site, Unreached: lb.unreachedPeers, OnChange: lb.orders.AnnounceRelease,
+		CheckNamesStay: lb.orders.CheckNamesStay})
 }
 
 // membersForReleases returns the members of each domain and of each sub-domain.

@@ -104,6 +104,8 @@ type Options struct {
 	Ready   func() bool // the members are known
 	// Unreached returns the peers that are alive, but not connected. May be nil.
 	Unreached func() []string
+	// CheckNamesStay returns an error while a new process can be starting with other services or domains. May be nil.
+	CheckNamesStay func() error
 	// OnChange gets each new record, also those from the disk. It must not change the store. May be nil.
 	OnChange func(*Record)
 	Log      zerolog.Logger
@@ -136,7 +138,7 @@ func New(o Options) *Keeper {
 		finishes: map[string]lastFinish{}}
 	k.sightingTable = o.Store.Table(store.Kind{Name: sightingKind, Reach: store.OneSite, Changed: k.useSighting})
 	k.finishTable = o.Store.Table(store.Kind{Name: finishKind, Reach: store.OneSite, GoesFirst: true, Changed: k.useFinish})
-	k.Table = o.Store.Table(store.Kind{Name: KindName, Reach: store.OneSite, Merge: merge, Check: k.checkOrder, Settled: k.agrees,
+	k.Table = o.Store.Table(store.Kind{Name: KindName, Reach: store.OneSite, Merge: merge, Check: k.checkProposal, Settled: k.agrees,
 		EndsNothing: k.isFinish, Changed: k.use})
 	o.Peers.Handle(askKnown, func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	return k
@@ -272,6 +274,15 @@ func (k *Keeper) checkOrder(stored store.Record) error {
 		return err
 	}
 	return k.checkResultsStay(&r)
+}
+
+// checkProposal is checkOrder for an order that nobody has yet. A new process has checked its names only against the releases so far.
+func (k *Keeper) checkProposal(proposed store.Record) error {
+	r, ok := decode(proposed)
+	if last, _ := k.record(r.Service); ok && r.State == balancer.Running && last.State != balancer.Running && k.CheckNamesStay != nil {
+		return cmp.Or(k.checkOrder(proposed), k.CheckNamesStay())
+	}
+	return k.checkOrder(proposed)
 }
 
 // agrees reports whether a peer may store this change: its new domain exists here, and what it no longer replaces is not needed here either.

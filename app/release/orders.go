@@ -116,11 +116,17 @@ func (k *Keeper) planStart(o Order) (r Record, notes []string, err error) {
 	if inEffect.HasTwoVersions(time.Now()) && inEffect.From != r.To && inEffect.From != r.From {
 		notes = append(notes, "sessions that are still in "+inEffect.From+" end")
 	}
-	if n := k.countMoves(&r, func(m *balancer.Move) bool { return m.To == r.From }); n > 0 {
-		notes = append(notes, fmt.Sprintf(`tenants that stay in %s until their move ends: %d; see "jetway orders"`, r.From, n))
-	}
-	notes, err = k.addStage(&r, &o, notes)
+	notes, err = k.addStage(&r, &o, append(notes, k.keptByMoves(&r)...))
 	return r, notes, err
+}
+
+// keptByMoves has a note if moves keep tenants on the old version.
+func (k *Keeper) keptByMoves(r *Record) []string {
+	n := k.countMoves(r, func(m *balancer.Move) bool { return m.To == r.From })
+	if n == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf(`tenants that stay in %s until their move ends: %d; see "jetway orders", or move them to %s`, r.From, n, r.To)}
 }
 
 // keepResults returns copies of the record that next replaces, for the services that need its result and are no part of next.
@@ -411,7 +417,9 @@ func (k *Keeper) Abort(ctx context.Context, o Order) (Status, store.Round, error
 
 // Finish gives the new domain all tenants of the old one, until the configuration does so.
 func (k *Keeper) Finish(ctx context.Context, o Order) (Status, store.Round, error) {
-	return k.change(ctx, o, func(r *Record) ([]string, error) { return k.lostBy(r), k.finish(r, byOperator) })
+	return k.change(ctx, o, func(r *Record) ([]string, error) {
+		return append(k.lostBy(r), k.keptByMoves(r)...), k.finish(r, byOperator)
+	})
 }
 
 // lostBy names the protection that tenants lose by a step of a release. The configuration can have changed since its start.

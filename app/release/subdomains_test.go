@@ -2,6 +2,7 @@ package release
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -85,6 +86,20 @@ func TestPeerRefusesToMoveOtherHosts(t *testing.T) {
 	}
 	if err := lagging.checkOrder(followed.Table.Get("shop")); !strings.Contains(fmt.Sprint(err), "lists mgt.test") {
 		t.Error(err)
+	}
+}
+
+func TestPeerInUpgradeRefusesOnlyStart(t *testing.T) {
+	const clusters = "green/worker* green/mgt* red/worker red/mgt"
+	first, peer, upgraded := releasedToGreen(t, clusters), releasedToGreen(t, clusters), errors.New("upgraded")
+	if _, _, err := first.Start(t.Context(), Order{Service: "shop", To: "red", Percent: 10}); err != nil {
+		t.Fatal(err)
+	}
+	for k, want := range map[*Keeper]error{peer: upgraded, first: nil} {
+		k.CheckNamesStay = func() error { return upgraded }
+		if err := k.Table.Check(first.Table.Get("shop")); err != want {
+			t.Errorf("got %v, want %v", err, want)
+		}
 	}
 }
 
