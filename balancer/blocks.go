@@ -33,12 +33,12 @@ type blockShape struct {
 	is4, ofTenant bool
 }
 
-// Find returns a block that keeps a client from a tenant, or with id 0 from everything. It takes no lock and allocates
+// Has reports whether a block keeps a client from a tenant, or with id 0 from everything. It takes no lock and allocates
 // nothing. now is in Unix nanoseconds.
-func (b *Blocks) Find(client netip.Addr, id tenant.ID, now int64) (_ Block, found bool) {
+func (b *Blocks) Has(client netip.Addr, id tenant.ID, now int64) bool {
 	shapes := b.shapes.Load()
 	if shapes == nil {
-		return Block{}, false
+		return false
 	}
 	client = client.Unmap()
 	for _, s := range *shapes {
@@ -46,11 +46,11 @@ func (b *Blocks) Find(client netip.Addr, id tenant.ID, now int64) (_ Block, foun
 			continue
 		}
 		network, _ := client.Prefix(s.bits) // it fits the family
-		if block := (Block{network, id}); now < b.Until(block) {
-			return block, true
+		if now < b.Until(Block{network, id}) {
+			return true
 		}
 	}
-	return Block{}, false
+	return false
 }
 
 // Until returns when a block ends; 0: there is no such block.

@@ -12,10 +12,10 @@ func TestBlocks(t *testing.T) {
 	f := func(client string, id tenant.ID, now int64, want bool) {
 		t.Helper()
 		address := netip.MustParseAddr(client)
-		if _, got := b.Find(address, id, now); got != want {
+		if got := b.Has(address, id, now); got != want {
 			t.Errorf("%s is blocked for %d at %d: %v", client, id, now, got)
 		}
-		if n := testing.AllocsPerRun(10, func() { b.Find(address, id, now) }); n > 0 {
+		if n := testing.AllocsPerRun(10, func() { b.Has(address, id, now) }); n > 0 {
 			t.Errorf("%v allocations", n)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 func (x *exchange) checkBlock() fault { return x.request.checkBlockOf(0) }
 
 func (r *request) checkBlockOf(id tenant.ID) fault {
-	_, found := r.server.router.Blocks.Find(r.forwarding.Client, id, r.routedAt().UnixNano())
+	found := r.server.router.Blocks.Has(r.forwarding.Client, id, r.routedAt().UnixNano())
 	return faultIf(found, clientBlocked)
 }
 

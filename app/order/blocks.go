@@ -309,10 +309,11 @@ func endBlocks(c *Call, in *whomToBlock) (*BlockList, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := &BlockList{DryRun: in.Dry}
+	v, ends := &BlockList{DryRun: in.Dry}, map[balancer.Block]bool{}
 	err = c.Order(Blocks, func() (records []store.Record, _ error) {
 		v.Blocks = []Block{}
 		for _, key := range list {
+			ends[key] = true
 			if b, ok := blockOf(c.Table(Blocks).Get(blockKey(key))); ok {
 				b.Tenant, b.Until = in.Tenant, time.Now().UTC()
 				v.Blocks = append(v.Blocks, b)
@@ -324,8 +325,8 @@ func endBlocks(c *Call, in *whomToBlock) (*BlockList, error) {
 	if err != nil {
 		return nil, err
 	}
-	for i := 0; i < len(list) && !in.Dry && len(c.notes) < 10; i++ {
-		c.noteOtherBlock(list[i], in.Tenant)
+	for i := 0; i < len(list) && len(c.notes) < 10; i++ {
+		c.noteOtherBlock(list[i], in.Tenant, ends)
 		c.notes = slices.Compact(c.notes)
 	}
 	if v.Count = len(v.Blocks); id == 0 {
@@ -335,15 +336,19 @@ func endBlocks(c *Call, in *whomToBlock) (*BlockList, error) {
 	return v, nil
 }
 
-// noteOtherBlock names a block that still keeps the address of an ended one out.
-func (c *Call) noteOtherBlock(ended balancer.Block, name string) {
+// noteOtherBlock names a block that still keeps the address of an ended one out. In a dry run, those in ends still exist.
+func (c *Call) noteOtherBlock(ended balancer.Block, name string, ends map[balancer.Block]bool) {
+	address, now := ended.Network.Addr(), time.Now().UnixNano()
 	for _, whom := range []struct {
 		id   tenant.ID
 		name string
 	}{{}, {ended.Tenant, name}} {
-		if other, found := c.Router.Blocks.Find(ended.Network.Addr(), whom.id, time.Now().UnixNano()); found {
-			c.noteBlock(Block{Address: value.FormatNetwork(other.Network), Tenant: whom.name})
-			return
+		for bits := range address.BitLen() + 1 {
+			other := balancer.Block{Network: netip.PrefixFrom(address, bits).Masked(), Tenant: whom.id}
+			if now < c.Router.Blocks.Until(other) && !ends[other] {
+				c.noteBlock(Block{Address: value.FormatNetwork(other.Network), Tenant: whom.name})
+				return
+			}
 		}
 	}
 }

@@ -187,6 +187,7 @@ func TestEveryEndpoint(t *testing.T) {
 	f("POST", "/api/v1/blocks?dry_run=1&address=192.0.2.7"+strings.Repeat(url.QueryEscape(",2001:0db8:1111:2222:3333:4444:5555:6666/128"), 999), "", 200, `"count": 2`)
 	f("POST", "/api/v1/blocks?address=192.0.2.0/24&tenant=acme", "", 200, "192.0.2.0")
 	f("POST", "/api/v1/blocks/end?address=192.0.2.7", "", 200, "still blocked for tenant acme")
+	f("POST", "/api/v1/blocks/end?address=192.0.2.7&tenant=acme&dry_run=1", "", 200, "192.0.2.0/24 is still blocked")
 	f("POST", "/api/v1/tokens", `{"name":"app","scope":"tenants"}`, 201, `"token": "jetway_admin_`)
 	f("GET", "/api/v1/tokens", "", 200, `"name": "app"`)
 	f("DELETE", "/api/v1/tokens/app", "", 200, `"scope": "tenants"`)
