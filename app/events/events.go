@@ -25,19 +25,20 @@ const (
 // Log is a writer for log lines in JSON that keeps the latest ones as events. It is safe for concurrent use, and
 // writing never waits for readers.
 type Log struct {
-	mu         sync.Mutex // guards all below
-	ring       [][]byte   // log lines; event n is at (n-1) % eventsMax
-	newest     uint64     // number of the latest event; before the first one: its number minus 1
+	mu         sync.Mutex        // guards all below
+	ring       [eventsMax][]byte // log lines; event n is at (n-1) % eventsMax
+	kept       uint64            // number of lines in ring
+	newest     uint64            // number of the latest event; before the first one: its number minus 1
 	eventAdded chan struct{}
 	bursts     map[string]*eventBurst // events of the current second by kind; nil: there were none
 }
 
 // NewLog returns an empty Log. Its numbers continue after those of
-// earlier processes, unless one had more than eventsMax events per second on
+// earlier processes, unless one had more than 1,000 events per second on
 // average. So a client can continue with the last number that it got from an
 // earlier process, and misses nothing.
 func NewLog(started time.Time) *Log {
-	return &Log{newest: uint64(max(started.Unix(), 0)) * eventsMax, eventAdded: make(chan struct{})}
+	return &Log{newest: uint64(max(started.UnixMilli(), 0)), eventAdded: make(chan struct{})}
 }
 
 // Write implements io.Writer; zerolog calls WriteLevel instead.
@@ -76,11 +77,7 @@ func WithoutLongFields(line []byte, sizeMax int) []byte {
 }
 
 func (e *Log) addLocked(line []byte) {
-	if len(e.ring) < eventsMax {
-		e.ring = append(e.ring, line)
-	} else {
-		e.ring[e.newest%eventsMax] = line
-	}
+	e.ring[e.newest%eventsMax], e.kept = line, min(e.kept+1, eventsMax)
 	e.newest++
 	close(e.eventAdded)
 	e.eventAdded = make(chan struct{})
@@ -104,8 +101,8 @@ func (e *Log) After(id uint64, form func([]byte) []byte) (list []Event, newest u
 	if id > e.newest {
 		id = 0 // the clock was set back between two processes
 	}
-	if kept := uint64(len(e.ring)); e.newest-id > kept {
-		id = e.newest - kept
+	if e.newest-id > e.kept {
+		id = e.newest - e.kept
 	}
 	lines := make([][]byte, 0, e.newest-id)
 	for n := id; n < e.newest; n++ {

@@ -40,7 +40,7 @@ func TestLog(t *testing.T) {
 	}
 	// A client that has seen events of the earlier process gets all events of
 	// this one.
-	later := NewLog(started.Add(time.Minute))
+	later := NewLog(started.Add(1234 * time.Millisecond))
 	log = zerolog.New(later)
 	for range 3 {
 		log.Info().Msg("after the restart")
