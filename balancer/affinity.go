@@ -54,6 +54,11 @@ type StickyCookie struct {
 	MaxAge time.Duration `key:"max_age" min:"1s" or:"0s"`
 }
 
+// BreaksHostPrefix reports whether the name promises browsers a cookie for exactly one host, and the attributes do not.
+func (c *StickyCookie) BreaksHostPrefix() bool {
+	return strings.EqualFold(c.Name, "__Host") && (c.Domain != "" || c.Path != "/")
+}
+
 // IsForHost reports whether there is a Domain that browsers accept from this host in lower case.
 func (c *StickyCookie) IsForHost(host []byte) bool {
 	n := len(host) - len(c.Domain)

@@ -24,7 +24,7 @@ type Config struct {
 	// one line for each request, without cookies and Authorization
 	AccessLog accesslog.Config `key:"loadbalancer.access_log"`
 	// proxies whose forwarding headers (X-Forwarded-*, Forwarded, X-Real-IP, X-Request-Id) and tenant headers Jetway
-	// accepts; it replaces those of all other clients
+	// accepts; it replaces those of all other clients. A proxy that sends only Forwarded must remove X-Forwarded-*, or clients choose their address
 	TrustedProxies []netip.Prefix `key:"loadbalancer.trusted_proxies"`
 	// true: add a Via header to requests, and after `response_headers` to responses; nginx members then stop compressing, unless they have
 	// `gzip_proxied any`
@@ -141,7 +141,8 @@ type Timeouts struct {
 	ResponseIdle time.Duration `key:"response_idle" default:"5m"`
 	// for the whole request, but not for a WebSocket
 	Total time.Duration `key:"total"`
-	// upgraded connection (WebSocket) or gRPC call without data; once a WebSocket client has ended its stream, at most twice `header`
+	// upgraded connection (WebSocket) or gRPC call without data, or of which one side reads nothing; data in the kernel's buffers counts
+	// as sent; once a WebSocket client has ended its stream, at most twice `header`
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
 	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade
 	Drain time.Duration `key:"drain" default:"30s"`

@@ -101,7 +101,7 @@ func (a *attempt) refersToMember(ref []byte) (rest []byte, own bool) {
 // isAtClient reports whether a URL with the host that a filter has given the member is for a program on the client's machine.
 func (a *attempt) isAtClient(host []byte, port string) bool {
 	_, given := splitPort([]byte(a.request.filters.NewHostHeader()))
-	isOurs := slices.Contains([]string{"", "80", "443", given}, port) || a.request.config.HasPublicPort(port, true) || a.request.config.HasPublicPort(port, false)
+	isOurs := slices.Contains([]string{"", "80", "443", given, portText(a.request.conn.publicPort())}, port) || a.request.config.HasPublicPort(port, true) || a.request.config.HasPublicPort(port, false)
 	return isLoopback(bytes.Trim(host, "[]")) && given != "" && !isOurs && !a.isMemberPort(host, port, false, nil)
 }
 

@@ -83,7 +83,7 @@ type Config struct {
 	// the admin socket, through which operators on this machine use the API; empty: /run/jetway-NAME.sock, or a folder
 	// of the user of Jetway, see [who can use it](admin-api.md#who-can-use-it); set it for commands of other users, or of a unit with its own `RuntimeDirectory`
 	Socket string `key:"socket,restart" is:"file"`
-	// group whose members are operators, in addition to root and the user of Jetway: they can open the admin socket
+	// group whose members are operators, in addition to root and the user of Jetway: they can open the admin socket; a name in /etc/group, or a number
 	SocketGroup string `key:"group" is:"group"`
 	// true: /metrics leaves out counters and histograms that are at zero, but never gauges; for thousands of services.
 	// `increase()` then misses the first count of each

@@ -78,3 +78,15 @@ services: {defaults: {`+defaults+`}, app: {hosts: ["*.a.test"], `+app+"}, own: {
 	f("credential: required", fmt.Sprintf(identify, "all"), fmt.Sprintf(identify, "few"), "own")
 	f("credential: required", fmt.Sprintf(identify, "all"), fmt.Sprintf(identify, "all"), "")
 }
+
+func TestCookieWithHostPrefix(t *testing.T) {
+	for cookie, warns := range map[string]bool{"name: __Host": false, "name: __Host, path: /a": true, "name: __host, domain: a.test": true, "name: __Hosting, path: /a": false} {
+		c, err := loadWith(t, `services: {app: {hosts: [a.test], members: ["10.0.0.1:80"], affinity: {cookie: {`+cookie+"}}}}\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(fmt.Sprint(c.Warnings), "browsers refuse") != warns {
+			t.Errorf("%s: %v", cookie, c.Warnings)
+		}
+	}
+}

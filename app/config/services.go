@@ -280,6 +280,10 @@ func (d *decoder) checkBlock(b *block, c *Config) {
 	if at := cmp.Or(d.at(&cl.Affinity.Mode), d.at(&cl.Affinity.Cookies)); at != nil && learns && len(cl.Affinity.Cookies) == 0 {
 		d.problem(at, "mode "+string(cl.Affinity.Mode)+" needs the names of the application's session cookies, but cookies is empty", "at least one, such as JSESSIONID")
 	}
+	cookie := &cl.Affinity.Cookie
+	if at := cmp.Or(d.at(&cookie.Name), d.at(&cookie.Domain), d.at(&cookie.Path)); at != nil && cookie.BreaksHostPrefix() {
+		d.warn(at, "browsers refuse a __Host cookie with a domain or a path, so sessions will not be sticky", "another name, or neither of them")
+	}
 	d.checkScaling(&b.Scaling)
 }
 

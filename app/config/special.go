@@ -164,7 +164,7 @@ func (d *decoder) checkCommands() {
 		s.Withheld = d.environment.withheld()
 		if at := d.at(&s.User); at != nil && s.User != "" && d.lookupEnv != nil {
 			if _, err := command.Lookup(s.User); err != nil {
-				d.warn(at, "this host has no user "+quote(s.User), "an existing user")
+				d.warn(at, "this host has no user "+quote(s.User), "an existing user in /etc/passwd")
 			}
 		}
 	}

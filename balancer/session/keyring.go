@@ -1,8 +1,6 @@
 package session
 
 import (
-	"bufio"
-	"bytes"
 	"crypto/hkdf"
 	"crypto/hmac"
 	"crypto/rand"
@@ -51,9 +49,8 @@ const keyWanted = `32 bytes in base64, as "jetway keygen cookie" creates them`
 // with #.
 func ParseKeyring(file []byte) (*Keyring, error) {
 	r := &Keyring{}
-	lines := bufio.NewScanner(bytes.NewReader(file))
-	for n := 1; lines.Scan(); n++ {
-		text := strings.TrimSpace(lines.Text())
+	for i, line := range strings.Split(string(file), "\n") {
+		n, text := i+1, strings.TrimSpace(line)
 		if text == "" || text[0] == '#' {
 			continue
 		}
@@ -65,9 +62,6 @@ func ParseKeyring(file []byte) (*Keyring, error) {
 			return nil, problem.New(fmt.Sprintf("line %d is a third key", n), "the current key and at most one previous key")
 		}
 		r.keys = append(r.keys, newCookieKey(secret))
-	}
-	if err := lines.Err(); err != nil {
-		return nil, err
 	}
 	if len(r.keys) == 0 {
 		return nil, problem.New("contains no key", keyWanted)

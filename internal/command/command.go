@@ -9,6 +9,7 @@ package command
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"os/user"
@@ -21,10 +22,10 @@ import (
 
 // Settings say with which rights a program runs.
 type Settings struct {
-	// existing user that runs the program, by name or number; this needs root rights; empty: the user of Jetway
+	// user in /etc/passwd that runs the program, by name or number; this needs root rights; empty: the user of Jetway
 	User string `key:"user" is:"name"`
 	// `NAME: value`, added to the environment of Jetway; variables that this file uses, such as `${DB_PASSWORD}`, are
-	// removed from it
+	// removed from it; a PATH here does not count for finding the program
 	Environment map[string]string `key:"environment" is:"environment"`
 	Withheld    []string          // variables of Jetway that the program does not get
 }
@@ -104,8 +105,13 @@ func (s *Settings) Run(c *exec.Cmd) error {
 }
 
 // Explain adds to the error of a start that Jetway has no right to change the
-// user.
+// user, or that the missing file is the interpreter.
 func (s *Settings) Explain(err error) error {
+	if start, ok := errors.AsType[*fs.PathError](err); ok && start.Op == "fork/exec" && start.Err == syscall.ENOENT && filepath.IsAbs(start.Path) {
+		if _, missing := os.Stat(start.Path); missing == nil {
+			return fmt.Errorf("%w; the program exists, so check its first line and its line endings", err)
+		}
+	}
 	if s.User != "" && errors.Is(err, syscall.EPERM) {
 		return fmt.Errorf("%w; Jetway must run as root to start it as user %q", err, s.User)
 	}

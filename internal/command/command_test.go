@@ -1,12 +1,15 @@
 package command
 
 import (
+	"io/fs"
 	"os"
 	"os/exec"
 	"os/user"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -104,5 +107,16 @@ func TestApplyNamesTheFolder(t *testing.T) {
 	c := exec.Cmd{Dir: t.TempDir()}
 	if err := new(Settings).Apply(&c); err != nil || !slices.Contains(c.Environ(), "PWD="+c.Dir) {
 		t.Errorf("PWD is not %s: %v", c.Dir, err)
+	}
+}
+
+func TestScriptWithWindowsLineEndings(t *testing.T) {
+	script := filepath.Join(t.TempDir(), "list")
+	for _, exists := range []bool{false, true} {
+		err := new(Settings).Explain(&fs.PathError{Op: "fork/exec", Path: script, Err: syscall.ENOENT})
+		if strings.Contains(err.Error(), "line endings") != exists {
+			t.Error(err)
+		}
+		os.WriteFile(script, []byte("#!/bin/sh\r\n"), 0o700)
 	}
 }
