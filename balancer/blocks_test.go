@@ -45,7 +45,7 @@ func BenchmarkBlocks(b *testing.B) {
 	client := netip.MustParseAddr("192.0.2.7")
 	find := func(b *testing.B) {
 		for b.Loop() {
-			blocks.Find(client, 0, 1)
+			blocks.Has(client, 0, 1)
 		}
 	}
 	b.Run("none", find)
