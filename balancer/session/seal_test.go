@@ -158,7 +158,7 @@ func TestParseKeyring(t *testing.T) {
 	f("short", "line 1")
 	f(testSecret+"\nAAAA\n", "line 2")
 	f(strings.Repeat(testSecret+"\n", 3), "line 3 is a third key")
-	f(strings.Repeat("x", 100_000), "token too long")
+	f(strings.Repeat("x", 100_000), "line 1 is not a key")
 }
 
 // TestForged: no random cookie is valid, and no valid one after one bit has
