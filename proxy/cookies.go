@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"net/http"
 
 	"jetway/balancer"
 	"jetway/proxy/http1"
@@ -49,8 +50,11 @@ func (r *request) addCookies(h *http1.Response, e *balancer.Endpoint, sticky boo
 	for line := range bytes.Lines(buf[begin:]) {
 		h.AddLine(line)
 	}
+	_, control := h.Field("cache-control", 0)
 	buf, private := h.KeepPrivate(buf)
-	if !private {
+	if h.Status == http.StatusNotModified && control < 0 { // this replaces the header of the client's copy, which can have had no-cache
+		buf = h.Add(buf, "Cache-Control", "private, no-cache")
+	} else if !private {
 		buf = h.Add(buf, "Cache-Control", "private")
 	}
 	s.headerBuffer = buf
