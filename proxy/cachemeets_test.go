@@ -243,6 +243,38 @@ func TestResponseThatStillArrives(t *testing.T) {
 	}
 }
 
+func TestSeekAwaitsNoSlowBody(t *testing.T) {
+	t.Parallel()
+	rest := make(chan bool)
+	defer close(rest)
+	s := start(t, plan{services: `app: {hosts: [app.test], cache: {wait: 1h}, domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=600")
+		if r.Header.Get("Range") != "" {
+			http.ServeContent(w, r, "film.mp4", time.Time{}, strings.NewReader("0123456789"))
+			return
+		}
+		w.Header().Set("Content-Length", "10")
+		io.WriteString(w, "01234")
+		w.(http.Flusher).Flush()
+		<-rest
+	}})
+	whole := s.dial()
+	whole.send("GET /film")
+	must(http.ReadResponse(whole.in, nil))
+	s.want("GET /film\nRange: bytes=8-", "status 206", "bytes 8-9/10")
+}
+
+// TestCookieKeepsNoCache: the headers of a 304 replace those of the browser's copy.
+func TestCookieKeepsNoCache(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, members: 2, app: func(w http.ResponseWriter, r *http.Request) {
+		w.Header()["Cache-Control"] = r.URL.Query()["control"]
+		w.WriteHeader(304)
+	}})
+	s.want("GET /", "Set-Cookie", "private, no-cache")
+	s.want("GET /?control=max-age=9", "Set-Cookie", "private", "max-age=9", "!no-cache")
+}
+
 // TestTrailersAreNotLost: a hit would lack them, also if the member has not announced them.
 func TestTrailersAreNotLost(t *testing.T) {
 	t.Parallel()

@@ -25,8 +25,8 @@ type fill struct {
 // blockedMax is how long a slow client can hold up those who wait for its response. Then one of them asks a member.
 const blockedMax = 250 * time.Millisecond
 
-// arrivalMax is how long requests wait for a body without a length, once its headers are there. A member can send it for as long as it makes it, as
-// with live video, and its clients need each piece at once.
+// arrivalMax is how long requests wait for a range, or for a body without a length, once the headers are there. A member can send such a body
+// for as long as it makes it, as with live video, and its clients need each piece at once.
 const arrivalMax = 500 * time.Millisecond
 
 // Receive gets the headers of a member's response as the client gets them. The first ofMember of them are the member's own,
@@ -49,8 +49,12 @@ func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
 	e.key, e.hash, e.context, e.owner, e.shared = string(v.key), v.hash, string(v.Context), v.owner(), v.SharedAs != ""
 	e.keepOfMember(h.Fields[:ofMember])
 	v.next, v.stores = e, true
-	if f := v.flight; f != nil && v.arrival == nil && h.ContentLength < 0 {
-		v.arrival = time.AfterFunc(arrivalMax, func() { close(f.late) })
+	if f, hasLength := v.flight, h.ContentLength >= 0; f != nil && v.arrival == nil {
+		v.arrival = time.AfterFunc(arrivalMax, func() {
+			if close(f.slow); !hasLength {
+				close(f.late)
+			}
+		})
 	}
 	if h.Status == 204 || h.ContentLength == 0 {
 		v.Close()

@@ -21,7 +21,7 @@ type Options struct {
 	StaleIfError time.Duration `key:"stale_if_error"`
 	// larger bodies are not stored
 	MaxBody int64 `key:"max_body" is:"size" default:"8MiB"`
-	// how long a request waits for the response to an equal one, before it goes to a member itself; only 0.5 s for a body without a length; other cookies make no difference, so give long polls `cache: false`
+	// how long a request waits for the response to an equal one, before it goes to a member itself; only 0.5 s for a range, or a body without a length; other cookies make no difference, so give long polls `cache: false`
 	Wait time.Duration `key:"wait" default:"10s"`
 	// request headers that change no response, see [the key](cache.md#what-is-kept-apart)
 	IgnoreHeaders []string `key:"ignore_headers,optional" is:"header field"`

@@ -80,7 +80,8 @@ type flight struct {
 	hash  uint64
 	once  sync.Once
 	done  chan struct{}
-	late  chan struct{} // closed if its body takes longer than arrivalMax
+	slow  chan struct{} // closed if its body takes longer than arrivalMax
+	late  chan struct{} // the same, but only if the body has no length
 	again bool          // it is worth looking again: there is an entry, or the request has given up
 
 	isVacant atomic.Bool // a request in the background is about to take it over
@@ -117,7 +118,7 @@ func (v *Visit) Begin() {
 			v.Result = Bypass
 			return
 		}
-		patient, waited = f.wait(time.Until(by), v.Sender), true
+		patient, waited = v.await(f, time.Until(by)), true
 		now = time.Now()
 	}
 	if v.Result, v.askedAt = Miss, now; v.entry != nil {
@@ -230,7 +231,7 @@ func (v *Visit) join(hash uint64) *flight {
 		if sh.flights == nil {
 			sh.flights = map[uint64]*flight{}
 		}
-		v.flight = &flight{hash: hash, done: make(chan struct{}), late: make(chan struct{})}
+		v.flight = &flight{hash: hash, done: make(chan struct{}), slow: make(chan struct{}), late: make(chan struct{})}
 		sh.flights[hash] = v.flight
 	}
 	return sh.flights[hash]
@@ -239,22 +240,25 @@ func (v *Visit) join(hash uint64) *flight {
 // watchAfter saves short waits the cost of watching their client.
 const watchAfter = 100 * time.Millisecond
 
-// wait reports whether it makes sense to wait for another flight.
-func (f *flight) wait(patience time.Duration, of Sender) bool {
-	timeout := time.After(patience)
+// await waits for a flight, and reports whether it makes sense to wait for another one.
+func (v *Visit) await(f *flight, patience time.Duration) bool {
+	timeout, late := time.After(patience), f.late
+	if v.wantsBytes() { // a player needs its part long before the end of the file
+		late = f.slow
+	}
 	var left <-chan struct{}
 	select {
 	case <-f.done:
-	case <-f.late:
+	case <-late:
 	case <-time.After(min(watchAfter, patience)):
 		var stop func()
-		left, stop = of.WatchClient()
+		left, stop = v.Sender.WatchClient()
 		defer stop()
 	}
 	select {
 	case <-f.done:
 		return f.again
-	case <-f.late:
+	case <-late:
 	case <-left:
 	case <-timeout:
 	}
