@@ -113,7 +113,9 @@ type Config struct {
 	FailOver bool `key:"loadbalancer.fail_over" default:"true"`
 	// true: apply every valid change of a file at once; false: if a changed file removes a domain, all its members or the key
 	// `listeners`, switches signatures on or off, or moves more than 10 % of the hosts or tenants, it waits for `jetway reload` or SIGHUP. So does the rename
-	// of a tenant that is in the `path`, `path_prefix` or `Host` of a guard, or in its regular expressions as far as sample paths show, until its new name has any guard there, of which only one mention of the name may differ, or that would leave a guarded host pattern with its name for one with other guards or rules; but not with other conditions, no ID, or a directory in SQL or HTTP
+	// of a tenant that would lose a guard: a rule with its name in the path or `Host`, or a host pattern with other guards or rules than its new one. Any guard
+	// of the new name at that place is enough. Jetway looks at one mention of the name, and tries regular expressions only on samples. It misses a name in other
+	// conditions, a tenant without an ID or in SQL or HTTP, and one that the same edit deactivates
 	ApplyLargeChanges bool `key:"loadbalancer.apply_large_changes"`
 	// time between two decisions of the scaling policy wso2
 	ScalingInterval time.Duration `key:"loadbalancer.autoscaler_task_interval" default:"60s" min:"1s" max:"1h"`

@@ -190,6 +190,7 @@ func (all GuardedNames) LostBy(old, next string) (service string) {
 
 func (g nameGuard) isCoveredBy(other nameGuard, name string) bool {
 	hasPath := other.path == g.path || matcherOf(other.paths, g.path)(name)
-	return other.isLostAt == nil && g.service == other.service && (other.only == "" || other.only == g.only) && (other.host == "" || other.host == g.host) &&
+	isAsWide := func(its, ours string) bool { return its == "" || its == ours }
+	return other.isLostAt == nil && g.service == other.service && isAsWide(other.only, g.only) && isAsWide(other.host, g.host) && isAsWide(other.hostRegex, g.hostRegex) &&
 		(!g.isFolder && hasPath || other.isFolder && (other.path == "" || strings.HasPrefix(g.path+"/", other.path+"/")))
 }

@@ -55,6 +55,10 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, own: {m
 		f("hosts: [b.test], rules: [{path_regex: '"+expr+"', respond: 403}]", want)
 	}
 	f("hosts: [b.test], rules: [{path: /t/acme/a, respond: 403}, {path_regex: '/a$', methods: [PUT], respond: 403}]", "own")
+	const atStaging = "headers_regex: {Host: '^staging'}, respond: 403"
+	f("hosts: [b.test], rules: [{path: /t/acme/a, respond: 403}, {path_regex: '^/t/[^/]+/a', "+atStaging+"}]", "own")
+	f("hosts: [b.test], rules: [{path: /t/acme/a, respond: 403}, {path: /t/apex/a, "+atStaging+"}]", "own")
+	f("hosts: [b.test], rules: [{path: /t/acme/a, "+atStaging+"}, {path: /t/apex/a, "+atStaging+"}]", "")
 	f("hosts: [b.test], rules: [{path_regex: '(?-i)^/t/acme/A', respond: 403}, {path_regex: '^/t/[^/]+/a$', respond: 403}]", "own")
 	f("hosts: [b.test], rules: [{path_regex: '^/t/acme/.*', respond: 403}, {path_regex: '^/t/apex/.*', respond: 403}]", "")
 }

@@ -20,7 +20,7 @@ func (g nameGuard) byRegex(r *tenant.Rule) (list []nameGuard) {
 			_, port, _ := strings.Cut(sample, ":")
 			hosts = append(hosts, strings.TrimSuffix(r.Host+":"+port, ":"))
 		}
-		g.host, g.isFor = r.Host, matcherOf(regex, slices.Compact(hosts)...)
+		g.host, g.hostRegex, g.isFor = r.Host, "", matcherOf(regex, slices.Compact(hosts)...)
 		return []nameGuard{g}
 	}
 	before, _, has := strings.Cut(strings.ToLower(r.Path), "{tenant}")

@@ -130,13 +130,17 @@ func RenamedTenants(next *config.Config, before, after *tenant.List) (changes []
 		return nil
 	}
 	after.Each(func(name []byte, f tenant.Facts) bool {
-		if old := guarded[f.ID]; old != "" && old != string(name) && !f.Inactive {
+		endsAccess := func(old string) bool { // that must not wait
+			was, _ := before.Lookup([]byte(old), 0)
+			return f.Inactive && !was.Inactive
+		}
+		if old := guarded[f.ID]; old != "" && old != string(name) && !endsAccess(old) {
 			if service := guards.LostBy(old, string(name)); service != "" {
 				changes = append(changes, fmt.Sprintf("tenant %s is renamed to %s, and so loses its guard in service %s", old, name, service))
 			}
 		}
 		for _, l := range lost[f.ID] {
-			if !f.Inactive && !slices.Contains(l.all, string(name)) { // the end of its access must not wait
+			if !endsAccess(l.name) && !slices.Contains(l.all, string(name)) {
 				changes = append(changes, fmt.Sprintf("tenant %s is renamed to %s, which %s does not list", l.name, name, l.where))
 			}
 		}
