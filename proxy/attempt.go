@@ -202,6 +202,8 @@ func (a *attempt) connect(p *endpointPool, forceNew bool) fault {
 	a.connectTime += c.recentTime.Sub(began)
 	a.isPast = a.outlivesTenant() // here, because no wait follows
 	switch {
+	case errors.Is(err, errOverloaded) && a.request.flight.isCut():
+		return tenantPaused
 	case errors.Is(err, errOverloaded), tcp.IsLocalShortage(err):
 		return overloaded
 	case err != nil:

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"jetway/proxy/cache"
@@ -53,8 +54,8 @@ func (r *request) filterServe() fault {
 // WatchClient implements filter.Proxy.
 func (r *request) WatchClient() (<-chan struct{}, func()) {
 	left := make(chan struct{})
-	r.watchClient(func() { close(left) })
-	return left, func() { r.watch.stop(r.conn, nil) }
+	r.watchWait(sync.OnceFunc(func() { close(left) }))
+	return left, r.endWatch
 }
 
 // isReplaced reports whether the client gets the reply of a filter in place of the member's response. The cookies of a 304

@@ -57,7 +57,7 @@ type flight struct {
 	state   atomic.Int32
 	mc      atomic.Pointer[memberConn] // nil: it uses none now
 	upload  atomic.Pointer[upload]     // that its member has confirmed before its end; nil: none
-	endWait atomic.Pointer[func()]     // takes it out of a queue; nil: it is in none
+	endWait atomic.Pointer[func()]     // see watchWait; nil: it does not wait
 }
 
 // The states of a flight.
@@ -99,6 +99,19 @@ func (f *flight) leave() {
 	if f.state.Load() != flightFree {
 		f.state.Store(flightFree)
 	}
+}
+
+// watchWait calls cancel if the client leaves, or a pause cuts the request off, before endWatch. It can do so twice.
+func (r *request) watchWait(cancel func()) {
+	if r.flight.endWait.Store(new(cancel)); r.flight.isCut() {
+		cancel()
+	}
+	r.watchClient(cancel)
+}
+
+func (r *request) endWatch() {
+	r.watch.stop(r.conn, nil)
+	r.flight.endWait.Store(nil)
 }
 
 func (f *flight) isCut() bool { return f.state.Load() == flightCut }

@@ -1,6 +1,7 @@
 package proxy_test
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -39,6 +40,25 @@ func TestPauseEndsWaitForFirstMember(t *testing.T) {
 	s.TenantLoad("acme", 1, "", true)
 	if got := c.receive("POST").String(); !strings.Contains(got, "tenant_paused") {
 		t.Error(got)
+	}
+}
+
+func TestPauseEndsWaitInCache(t *testing.T) {
+	t.Parallel()
+	asked, end := make(chan bool, 2), make(chan bool)
+	defer close(end)
+	s := start(t, plan{services: `app: {hosts: ["*.app.test"], cache: {wait: 1h, shared_paths: [/static]}, domains: {web: {}}}`,
+		app: func(http.ResponseWriter, *http.Request) {
+			asked <- true
+			<-end
+		}})
+	s.dial().send("GET bolt.app.test/static/a")
+	<-asked
+	c := s.dial()
+	c.send("GET acme.app.test/static/a")
+	harness.Eventually(t, "it is cut off", func() bool { return s.TenantLoad("acme", 1, "", true).InFlight == 1 })
+	if got := c.receive("GET").String(); !strings.Contains(got, "tenant_paused") || len(asked) > 0 {
+		t.Errorf("after %d more requests at the member: %s", len(asked), got)
 	}
 }
 

@@ -68,7 +68,7 @@ func (p *endpointPool) waitAndUnlock(ctx context.Context, timeout, patience time
 	return g.mc, nil
 }
 
-// awaitGrant also ends at timeouts.total, and if the client leaves.
+// awaitGrant also ends at timeouts.total, if the client leaves, and when a pause cuts the request off.
 func (p *endpointPool) awaitGrant(ctx context.Context, turn chan grant, patience time.Duration, r *request) grant {
 	var watch <-chan time.Time
 	if r != nil {
@@ -84,8 +84,8 @@ func (p *endpointPool) awaitGrant(ctx context.Context, turn chan grant, patience
 		return p.giveUp(turn)
 	case <-watch:
 	}
-	r.watchClient(cancel)
-	defer r.watch.stop(r.conn, nil)
+	r.watchWait(cancel)
+	defer r.endWatch()
 	select {
 	case g := <-turn:
 		return g

@@ -191,14 +191,9 @@ func (r *request) awaitResult(cancel func(), result chan fair.Result) (is fair.R
 	if !r.endBy.IsZero() {
 		defer time.AfterFunc(time.Until(r.endBy), cancel).Stop()
 	}
-	defer r.flight.endWait.Store(nil)
-	if r.flight.endWait.Store(new(cancel)); r.flight.isCut() {
-		cancel()
-	}
-	r.watchClient(cancel)
-	is = <-result
-	r.watch.stop(r.conn, nil)
-	return is
+	r.watchWait(cancel)
+	defer r.endWatch()
+	return <-result
 }
 
 // watch starts the goroutine for the queue of a cluster, unless it runs already. needsMember says

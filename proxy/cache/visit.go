@@ -43,7 +43,7 @@ type Sender interface {
 	AppendAddedHeaders(b []byte) []byte
 	// Edit returns one of the headers that filters give the member after that.
 	Edit(i int) (name string, value []byte, ok bool)
-	// WatchClient closes left if the client leaves before stop is called.
+	// WatchClient closes left if the client leaves or is cut off before stop is called.
 	WatchClient() (left <-chan struct{}, stop func())
 }
 
