@@ -7,6 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rs/zerolog"
+
+	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/internal/store"
 	"jetway/tenant"
@@ -61,6 +64,11 @@ amounts: [`+amount+`]}, services: {`+service+`: {hosts: ["*.app.test"], domains:
 	const want = "1 stored tenants lose their own quota for amount tokens; 1 stored tenants lose their own quota for service app"
 	if got, err := lb.reloader.dryRun(); got != want || err != nil {
 		t.Errorf("other names: %q, %v", got, err)
+	}
+	var log strings.Builder
+	lb.reloader.log = zerolog.New(&log)
+	if err := lb.reloader.reloadLocked(admin.Requester{}, causeFileChanged); !strings.Contains(log.String(), want) {
+		t.Errorf("a saved file: %v\n%s", err, &log)
 	}
 }
 
@@ -183,6 +191,9 @@ services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], ` + inService + `
 		check("acme", "apex,1,no\nbolt,2,\n", "")
 		check("acme", "acme,1,\napex,2,\n", "")
 		check("acme", "bolt,2,\n", "")
+		if got := changeOf(t, text, "name,id,active\nacme,1,no\n", text, "name,id,active\napex,1,no\n"); got != waits {
+			t.Errorf("%s lists an inactive tenant: %q", where, got)
+		}
 	}
 	f("plans: {office: {tenants: [acme], allow_from: [192.0.2.0/24]}}", "", "plan office")
 	f("residency: [{sites: [eu], tenants: [acme]}]", "", "tenants.residency")
@@ -193,8 +204,10 @@ func TestRenameOfGuardedTenantWaits(t *testing.T) {
 	f := func(identify, rules string, waits bool) {
 		t.Helper()
 		text := `tenants: {directory: {file: t.csv}, identify: [{path: "` + identify + `"}]}, services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], rules: [` + rules + `]}}`
-		if got := changeOf(t, text, "acme,1\nbolt,2\n", text, "apex,1\nbolt,2\n"); strings.Contains(got, "its guard in service app") != waits {
-			t.Errorf("%s with %s: %q", identify, rules, got)
+		for _, rest := range []string{",1,yes\nbolt,2,\n", ",1,no\nbolt,2,\n"} {
+			if got := changeOf(t, text, "name,id,active\nacme"+rest, text, "name,id,active\napex"+rest); strings.Contains(got, "its guard in service app") != waits {
+				t.Errorf("%s with %s, and acme%s: %q", identify, rules, rest, got)
+			}
 		}
 	}
 	f("/t/{tenant}/", "{path_prefix: /t/Acme, respond: 403}", true)

@@ -205,6 +205,9 @@ func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
 	} else {
 		r.log.Info().Str("code", "config_reloaded").EmbedObject(by).Str("cause", cause).Str("file", r.current.Load().File).Msg("configuration reloaded")
 		logWarnings(r.current.Load(), r.log)
+		if len(losses) > 0 { // a saved file has no command that could print them
+			r.log.Warn().Str("change", result.Losses).Msg("the reload takes something from stored tenants")
+		}
 		if cause != causeFileChanged { // it can be a large change, which a start after a crash would take back
 			r.save(false)
 		}
