@@ -144,8 +144,12 @@ func (d *decoder) warnOfRepeatedMembers(clusters []clusterAt) {
 		if f := first[text]; f == nil {
 			first[text] = cl
 		} else if f.Service != cl.Service && f.Key.Domain != cl.Key.Domain {
+			domains := "[" + f.Service + "]"
+			if !f.TenantRanges.HasWildcard() { // the service sends other tenants elsewhere
+				domains = "{" + f.Key.Domain + `: {tenant_range: "*"}}`
+			}
 			d.warn(d.at(&list[0]), fmt.Sprintf("services %s and %s list the same members, so Jetway does not know that they share their capacity", quote(f.Service), quote(cl.Service)),
-				fmt.Sprintf("domains: [%s] in place of these members", f.Service))
+				"domains: "+domains+" in place of these members")
 		}
 	}
 }
