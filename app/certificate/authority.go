@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -62,7 +61,7 @@ type authority struct {
 // newAuthority reads ca_file. It sends nothing.
 func newAuthority(cfg *Config) (*authority, error) {
 	t := outbound.NewTransport(nil)
-	t.DialContext = (&net.Dialer{Timeout: connectTimeout}).DialContext // so without HTTP/2
+	t.DialContext = outbound.Dial(connectTimeout)
 	t.TLSHandshakeTimeout, t.ResponseHeaderTimeout, t.MaxIdleConnsPerHost = connectTimeout, requestTimeout, ordersAtOnce
 	if cfg.CAFile != "" {
 		roots, _, err := pemfile.ReadAuthorities(cfg.CAFile)

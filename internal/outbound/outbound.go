@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strconv"
 	"strings"
@@ -31,13 +32,13 @@ func NewClient(caFile string, timeout time.Duration, connections int) (*http.Cli
 }
 
 // NewTransport returns a transport that uses the proxy of the environment. net/http goes on connecting after a request
-// has ended, so the handshake has a limit of its own: otherwise each request to a silent server would leave a connection.
+// has ended, so that has limits of its own: otherwise each request to a silent server would leave a connection.
 func NewTransport(verify *tls.Config) *http.Transport {
-	return &http.Transport{Proxy: http.ProxyFromEnvironment, OnProxyConnectResponse: CheckTunnel,
+	return &http.Transport{Proxy: http.ProxyFromEnvironment, OnProxyConnectResponse: CheckTunnel, DialContext: Dial(10 * time.Second),
 		TLSClientConfig: verify, TLSHandshakeTimeout: 30 * time.Second, IdleConnTimeout: time.Minute}
 }
 
-// Watch returns a transport that closes its idle connections when a request gets no response, and no other one has got
+// Watch returns a transport that closes its idle connections when a request gets no response on one, and no other one has got
 // any meanwhile. A failover or a firewall silences all connections at once, and net/http would wait for each in turn.
 // It also does so now and then while the server fails, because its name may lead to another one by now.
 // t must not use HTTP/2, whose one connection may never be idle.
@@ -58,14 +59,15 @@ func (w *Watched) RoundTrip(r *http.Request) (*http.Response, error) {
 	if at := w.failedAt.Load(); at != 0 && time.Since(time.Unix(0, at)) >= leaveAfter && w.failedAt.CompareAndSwap(at, 0) {
 		w.CloseIdleConnections()
 	}
-	before := w.responses.Load()
-	res, err := w.Transport.RoundTrip(r)
+	var hadConn atomic.Bool // without one, closing would only end the attempts to connect, which the next request can use
+	before, trace := w.responses.Load(), &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { hadConn.Store(true) }}
+	res, err := w.Transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
 	if err == nil {
 		w.responses.Add(1)
 		if res.StatusCode >= 500 {
 			w.failedAt.CompareAndSwap(0, time.Now().UnixNano())
 		}
-	} else if w.responses.Load() == before {
+	} else if hadConn.Load() && w.responses.Load() == before {
 		w.CloseIdleConnections()
 	}
 	return res, err

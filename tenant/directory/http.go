@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"net"
 	"net/http"
 	"net/http/httptrace"
 	neturl "net/url"
@@ -57,11 +56,11 @@ func openHTTP(cfg HTTP, cache tenant.CacheConfig) (*httpSource, error) {
 		verify.RootCAs = roots
 	}
 	most := cache.Concurrency + 8 // plus connections for refreshes
-	dialer := net.Dialer{Timeout: max(10*cache.Timeout, time.Second)}
+	connecting := max(10*cache.Timeout, time.Second)
 	return &httpSource{url: cfg.URL, hostsURL: strings.ReplaceAll(cfg.HostsURL, hostPlaceholder, tenantPlaceholder), token: cfg.Token, client: &http.Client{
 		// Do not follow redirects: the operator has named this address.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: outbound.Watch(&http.Transport{DialContext: dialer.DialContext, TLSClientConfig: verify, TLSHandshakeTimeout: dialer.Timeout,
+		Transport: outbound.Watch(&http.Transport{DialContext: outbound.Dial(connecting), TLSClientConfig: verify, TLSHandshakeTimeout: connecting,
 			MaxConnsPerHost: most, MaxIdleConns: most, MaxIdleConnsPerHost: most, IdleConnTimeout: time.Minute,
 			MaxResponseHeaderBytes: headMax, DisableCompression: true}),
 	}}, nil
