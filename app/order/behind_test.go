@@ -13,6 +13,7 @@ import (
 
 	"jetway/internal/store/storetest"
 	"jetway/tenant"
+	"jetway/tenant/orders"
 )
 
 // cutOffPair starts two peers that have the tenant acme with the ID 1, and separates them.
@@ -20,6 +21,7 @@ func cutOffPair(t *testing.T) (w *storetest.World, a, b *Call) {
 	w = storetest.New(t, 1, func(p *storetest.Process) {
 		e := storedTenantsIn(t, p.Store)
 		e.Add(tokens(), blocks())
+		p.Store.Handle(orders.Topic, func(context.Context, []byte) ([]byte, error) { return []byte("{}"), nil })
 		p.Value = &Call{Context: p.Ctx, Env: e}
 	})
 	first, second := w.Add("a", "", "a", "b"), w.Add("b", "", "a", "b")
@@ -66,16 +68,65 @@ func TestOrderAtPeerThatIsBehind(t *testing.T) {
 		"POST /tokens":             func(_ *Call, r Response) bool { return r.(*NewToken).TenantID == 2 },
 		"POST /blocks":             func(c *Call, _ Response) bool { return slices.Equal(idsWithBlocks(c.Env, "acme"), []tenant.ID{2}) },
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			w, a, b := cutOffPair(t)
-			mustRun(t, a, renameRoute, "tenant=acme name=bolt")
-			mustRun(t, a, "POST /tenants", "name=acme id=2")
-			healSoon(w)
-			if r := mustRun(t, b, route, "tenant=acme state=suspended name=ci address=192.0.2.1"); !isRight(a, r) {
-				t.Errorf("%s is for the former owner of the name: %+v", route, r)
-			}
-		})
+		for _, meet := range []func(*testing.T, *storetest.World, *Call){func(_ *testing.T, w *storetest.World, _ *Call) { healSoon(w) }, beginSlowCopy} {
+			synctest.Test(t, func(t *testing.T) {
+				w, a, b := nameChangesHands(t)
+				meet(t, w, b)
+				const params = "tenant=acme state=suspended name=ci address=192.0.2.1"
+				r, err := runRoute(b, route, params)
+				if err != nil && StatusOf(err) == http.StatusServiceUnavailable { // commands repeat it
+					r = mustRun(t, b, route, params)
+				} else if err != nil {
+					t.Fatal(err)
+				}
+				if time.Sleep(20 * time.Second); !isRight(a, r) {
+					t.Errorf("%s is for the former owner of the name: %+v", route, r)
+				}
+			})
+		}
 	}
+}
+
+// nameChangesHands is cutOffPair, after which acme gets the ID 2 at a. That then has a new process, so the peers must compare all records.
+func nameChangesHands(t *testing.T) (w *storetest.World, a, b *Call) {
+	w, a, b = cutOffPair(t)
+	mustRun(t, a, renameRoute, "tenant=acme name=bolt")
+	mustRun(t, a, "POST /tenants", "name=acme id=2")
+	return w, w.Upgrade(w.ProcessOf(w.Hosts[0])).Value.(*Call), b
+}
+
+// beginSlowCopy lets the peers meet, and returns while b copies the tenants for longer than an order waits for a silent peer.
+func beginSlowCopy(t *testing.T, w *storetest.World, b *Call) {
+	w.Distance.Store(int64(4 * time.Second))
+	w.Heal()
+	for began := time.Now(); !b.Store.IsBehind(); time.Sleep(10 * time.Millisecond) {
+		if time.Since(began) > time.Minute {
+			t.Fatal("it does not notice that it is behind")
+		}
+	}
+	time.AfterFunc(time.Second, func() { w.Distance.Store(0) })
+}
+
+func TestPeerThatIsAheadAwaitsNoCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, b := nameChangesHands(t)
+		for beginSlowCopy(t, w, b); b.Store.IsBehind(); time.Sleep(10 * time.Millisecond) {
+			if a.Store.IsBehind() {
+				t.Fatal("it waits, although it has all changes")
+			}
+		}
+	})
+}
+
+// TestNameChangesHandsWhilePauseWaits: a pause waits longer for a silent peer than the look at its name does.
+func TestNameChangesHandsWhilePauseWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _, b := nameChangesHands(t)
+		time.AfterFunc(2*time.Second, w.Heal)
+		if _, err := runRoute(b, "POST /tenants/{tenant}/pause", "tenant=acme"); err == nil || !strings.Contains(err.Error(), "has lost it meanwhile") {
+			t.Errorf("got %v, and these are paused: %v", err, b.Book.Paused())
+		}
+	})
 }
 
 // TestRenameRepeatedAtPeerThatIsBehind: a call without a response can be repeated at any load balancer.

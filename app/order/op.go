@@ -221,6 +221,8 @@ func (op *Op) Run(c *Call) (Response, error) {
 	r, err := op.run(c)
 	if errors.Is(err, store.ErrHeld) {
 		return nil, Busy(store.ErrHeld.Error())
+	} else if errors.Is(err, store.ErrBehind) {
+		return nil, Busy(store.ErrBehind.Error())
 	} else if errors.Is(err, loop.ErrAbandoned) {
 		return nil, Busy(loop.ErrAbandoned.Error() + ";")
 	} else if err != nil {
@@ -259,7 +261,9 @@ func (op *Op) catchUpOnNames(c *Call) error {
 	switch {
 	case op.Method == http.MethodGet || len(names) == 0:
 	case c.usesStore():
-		c.Stored.CatchUp(c)
+		if err := c.Stored.CatchUp(c); err != nil {
+			return Busy(err.Error())
+		}
 	case !op.keepsCachedTenant:
 		return c.RefreshIfChangedHands(c, names...)
 	}

@@ -152,6 +152,12 @@ func giveOrder(c *Call, verb string, o orders.Order, do deskOrder) (*OrderResult
 		return nil, fmt.Errorf("%s is not a tenant name; expected letters, digits, dots, hyphens and underscores", text.Quote(o.Tenant))
 	}
 	o.TenantID = cmp.Or(o.TenantID, f.Identity())
+	o.CheckName = func() error {
+		if c.usesStore() && f.Identity() > 0 && c.Stored.Named(o.Tenant).ID != f.Identity() {
+			return fmt.Errorf("the tenant that had the name %s has lost it meanwhile; repeat the order if it is for the one that has it now", o.Tenant)
+		}
+		return nil
+	}
 	if err := checkOrder(c, verb, &o, &f); err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"time"
 )
 
 // This file makes the records of two processes equal if they do not know which changes the other one has.
@@ -16,12 +17,13 @@ type shardSums struct {
 	ofShard [shardCount]uint64
 	ofAll   uint64
 	size    int64
+	latest  int64 // the highest Number so far
 }
 
 // count adds an entry, or takes it away.
 func (s *shardSums) count(e *entry, sign int64) {
 	s.ofShard[e.keyHash()%shardCount] ^= e.sum
-	s.ofAll, s.size = s.ofAll^e.sum, s.size+sign*e.size()
+	s.ofAll, s.size, s.latest = s.ofAll^e.sum, s.size+sign*e.size(), max(s.latest, e.Number)
 }
 
 // scope says which kinds one walk through the shards compares.
@@ -35,6 +37,7 @@ type comparison struct {
 	at    cursor
 	// sumOfLast is ours at the beginning. What comes later, as from a third one, is passed on as changes, and so keeps its order.
 	sumOfLast  uint64
+	isBehind   bool   // the other side had the later change of these kinds
 	lacking    []byte // records for the next call
 	given, got part   // the next ones; their Copy is 0 if the kinds with GoesLast are the same
 }
@@ -42,7 +45,8 @@ type comparison struct {
 // compare takes the records of all shards that differ, and gives those that the other side lacks.
 func (s *Store) compare(ctx context.Context, with Contact, l *link) (cursor, error) {
 	far := with.Path == Site
-	c := &comparison{store: s, with: with, link: l, at: cursor{sent: s.newest()}, sumOfLast: s.sumOfLast(far)}
+	c := &comparison{store: s, with: with, link: l, at: cursor{sent: s.newest()}}
+	c.sumOfLast, _ = s.ofLast(far)
 	err := c.walk(ctx, scope{far, false})
 	if err == nil && c.got.Copy != 0 {
 		err = c.walk(ctx, scope{far, true})
@@ -83,10 +87,16 @@ func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, 
 	case c.at.run == 0:
 		if c.at.run, c.at.got = reply.Run, reply.Newest; reply.SumOfLast != c.sumOfLast {
 			c.given = part{Copy: rand.Uint64() | 1, Line: hash(s.run, c.with.Way)}
-			c.got = c.given
+			_, latest := s.ofLast(p.far)
+			c.got, c.isBehind = c.given, reply.LatestOfLast > latest
 		}
 	case c.at.run != reply.Run:
 		return 0, errors.New("it has restarted")
+	}
+	if c.isBehind {
+		s.mu.Lock()
+		c.link.aheadAt = time.Now()
+		s.mu.Unlock()
 	}
 	sums, err := s.mergePart(c.got.next(), reply.records, sentBy(reply, c.with.Path))
 	slices.Sort(sums)
@@ -98,7 +108,8 @@ func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, 
 }
 
 func (s *Store) answerComparison(m, reply *message, far bool) {
-	reply.Newest, reply.SumOfLast = s.newest(), s.sumOfLast(far)
+	reply.Newest = s.newest()
+	reply.SumOfLast, reply.LatestOfLast = s.ofLast(far)
 	p := scope{far, m.Last}
 	sums, most := s.checksums(p)
 	for len(m.Sums) == len(sums) && reply.Count < min(m.Count, shardCount) && len(reply.Shards) < min(most, m.Most) {
@@ -134,10 +145,20 @@ func (s *Store) first(far bool) (records []byte) {
 	return records
 }
 
-func (s *Store) sumOfLast(far bool) uint64 {
+// ofLast returns the checksum and the highest Number of the kinds with GoesLast.
+func (s *Store) ofLast(far bool) (sum uint64, latest int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.sums[number(far)][1].ofAll
+	of := &s.sums[number(far)][1]
+	return of.ofAll, of.latest
+}
+
+// IsBehind reports whether a copy is under way from one that has a later change of the kinds with GoesLast.
+func (s *Store) IsBehind() bool {
+	contacts := s.ownContacts()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(contacts, func(c Contact) bool { return c.Problem == "" && time.Since(s.linkLocked(c).aheadAt) < callTimeout })
 }
 
 // checksums encodes those of all shards, and returns how many shards fill a message.

@@ -74,6 +74,7 @@ type message struct {
 	Shards             []int  `json:",omitempty"`
 	Last               bool   `json:",omitempty"` // it is about the kinds with GoesLast, or else about the others
 	SumOfLast          uint64 `json:",omitempty"` // of all records of the former; only in a reply
+	LatestOfLast       int64  `json:",omitempty"` // their highest Number; likewise
 	Part               part   `json:",omitzero"`
 
 	Question *Question `json:",omitempty"`
@@ -165,6 +166,7 @@ type link struct {
 	failed     bool
 	triedAt    time.Time
 	repliedAt  time.Time
+	aheadAt    time.Time // its last reply in an unfinished copy, see IsBehind
 	failedAt   time.Time // for the first time in a row
 }
 
@@ -367,7 +369,7 @@ func (s *Store) cursorOf(ctx context.Context, c Contact, l *link) (at cursor, er
 	if at, err = s.compare(ctx, c, l); err == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		l.cursor = at
+		l.cursor, l.aheadAt = at, time.Time{}
 	}
 	return at, err
 }

@@ -26,6 +26,8 @@ type Order struct {
 	By       string
 	Service  string   // empty: all
 	Without  []string // load balancers that are down, by name or address
+	// CheckName returns an error if the name has another tenant by now. It can be nil.
+	CheckName func() error
 
 	// For a pause or a cutover.
 	Drain    time.Duration // after this, streams are closed
@@ -35,6 +37,14 @@ type Order struct {
 	DryRun   bool
 	// Force lets a cutover leave hosts in the old domain or lose a login, and moves or resumes a tenant although its place is in doubt.
 	Force bool
+}
+
+// checkStillMeant is for an order that has waited for the others, and has changed nothing yet.
+func (o *Order) checkStillMeant(ctx context.Context) error {
+	if err := loop.CheckAbandoned(ctx); err != nil || o.CheckName == nil {
+		return err
+	}
+	return o.CheckName()
 }
 
 // Result is what an order has done.
@@ -97,7 +107,7 @@ func (d *Desk) SetState(ctx context.Context, o Order, s State) (Result, error) {
 			return Result{}, err
 		}
 	}
-	if err := loop.CheckAbandoned(ctx); err != nil {
+	if err := o.checkStillMeant(ctx); err != nil {
 		return Result{}, err
 	}
 	return d.tell(ctx, &o, d.Book.table.UpdateAnyway(d.Book.changeOf(&o, func(now *Record) (*Record, error) {
@@ -136,7 +146,7 @@ func (d *Desk) Pause(ctx context.Context, o Order) (Result, error) {
 	if o.HasSites {
 		p.Phase = Holding
 	}
-	if err = cmp.Or(err, loop.CheckAbandoned(ctx)); err == nil {
+	if err = cmp.Or(err, o.checkStillMeant(ctx)); err == nil {
 		err = d.Book.change(&o, true, func(now *Record) (next *Record, err error) {
 			if p, err = now.pauseFor(p, d.Book.nextNumber(now)); err != nil || o.DryRun || p == now.Pause {
 				return nil, err

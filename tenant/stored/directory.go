@@ -63,7 +63,7 @@ func New(s *store.Store, numbers *tenant.PlanNumbers) *Directory {
 }
 
 // CatchUp takes the records of all load balancers that answer within a second.
-func (d *Directory) CatchUp(ctx context.Context) { d.table.CatchUpPatiently(ctx) }
+func (d *Directory) CatchUp(ctx context.Context) error { return d.table.CatchUpPatiently(ctx) }
 
 // Renames returns how often a tenant has lost its name, by a rename or a deletion.
 func (d *Directory) Renames() uint64 { return d.renames.Load() }
