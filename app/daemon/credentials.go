@@ -192,11 +192,18 @@ func checkLeftKeys(old, next *config.Config, before, after *tenant.List, revoked
 		_, outcome := l.Lookup([]byte(name), 0)
 		return outcome != tenant.Unknown
 	}
-	renamed := sync.OnceValue(func() map[tenant.ID]bool { return renamedIDs(before, after) })
-	isNew := func(name string) bool { // another ID alone can be a correction
+	remaining := sync.OnceValue(func() map[tenant.ID]bool {
+		ids := map[tenant.ID]bool{}
+		after.Each(func(_ []byte, f tenant.Facts) bool {
+			ids[f.ID] = true
+			return true
+		})
+		return ids
+	})
+	isNew := func(name string) bool { // another ID can be a correction, unless the former one goes on under another name
 		was, outcome := before.Lookup([]byte(name), 0)
 		is, _ := after.Lookup([]byte(name), 0)
-		return outcome == tenant.Unknown || was.ID != is.ID && renamed()[was.ID]
+		return outcome == tenant.Unknown || was.ID != is.ID && remaining()[was.ID]
 	}
 	name, hash := next.OfFiles.Keys.FindKept(old.OfFiles.Keys, func(name string, hash tenant.KeyHash) bool {
 		return has(after, name) && isNew(name) && !revoked.LeftBy(hash).IsIn(after) && !revoked.Has(hash)
@@ -206,25 +213,4 @@ func checkLeftKeys(old, next *config.Config, before, after *tenant.List, revoked
 	}
 	return fmt.Errorf("tenant %q is new, but keys file %q still has key %.12s, which can be that of an earlier tenant of this name; %s",
 		name, next.Tenants.Directory.KeysFile, hash, tenant.LeftKeysAdvice)
-}
-
-// renamedIDs returns the tenants with a name that is new, or that another of them has left.
-func renamedIDs(before, after *tenant.List) map[tenant.ID]bool {
-	var withNewName []tenant.ID
-	heirs := map[tenant.ID]tenant.ID{} // of the name that an ID had
-	after.Each(func(name []byte, is tenant.Facts) bool {
-		if was, outcome := before.Lookup(name, 0); outcome == tenant.Unknown {
-			withNewName = append(withNewName, is.ID)
-		} else if was.ID != is.ID {
-			heirs[was.ID] = is.ID
-		}
-		return true
-	})
-	ids := map[tenant.ID]bool{}
-	for _, id := range withNewName {
-		for hasHeir := true; hasHeir && !ids[id]; id, hasHeir = heirs[id] {
-			ids[id] = true
-		}
-	}
-	return ids
 }

@@ -207,8 +207,8 @@ func TestNameChangesHandsInOneEdit(t *testing.T) {
 		return lb
 	}
 	old := load("beta,2\ncore,3\n")
-	for tenants, isRefused := range map[string]bool{"bolt,2\nbeta,9\n": true, "beta,9\n": false, "beta,3\ncore,2\n": false, "beta,2\nbolt,3\n": false,
-		"core,2\ndart,3\nbeta,9\n": true, "beta,3\ncore,4\n": false} {
+	for tenants, isRefused := range map[string]bool{"bolt,2\nbeta,9\n": true, "beta,9\n": false, "beta,3\ncore,2\n": true, "beta,2\nbolt,3\n": false,
+		"core,2\ndart,3\nbeta,9\n": true, "core,2\nbeta,9\n": true, "beta,3\ncore,4\n": false} {
 		next := load(tenants)
 		err := checkLeftKeys(old.reloader.current.Load(), next.reloader.current.Load(), old.tenants.current().list, next.tenants.current().list, old.tenants.revoked)
 		if (err != nil) != isRefused {
