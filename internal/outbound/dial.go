@@ -10,8 +10,8 @@ import (
 const (
 	// lookupTimeout leaves the system the time to give up on a silent name server, and to ask the next one.
 	lookupTimeout = 30 * time.Second
-	// nextAddressAfter is how long one address is tried alone (RFC 8305, 5).
-	nextAddressAfter = 250 * time.Millisecond
+	// nextAddressAfter is how long one address is tried alone: the least of RFC 8305, 5, because a lookup of a tenant has only 250 ms.
+	nextAddressAfter = 100 * time.Millisecond
 )
 
 // Dial returns a DialContext whose timeout begins when the name is resolved. It takes the first address that responds.
