@@ -145,7 +145,7 @@ func (d *decoder) warnOfRepeatedMembers(clusters []clusterAt) {
 			first[text] = cl
 		} else if f.Service != cl.Service && f.Key.Domain != cl.Key.Domain {
 			domains := "[" + f.Service + "]"
-			if !f.TenantRanges.HasWildcard() { // the service sends other tenants elsewhere
+			if slices.ContainsFunc(clusters, func(c clusterAt) bool { return c.Service == f.Service && c.Key.Domain != f.Key.Domain }) { // it would get those too
 				domains = "{" + f.Key.Domain + `: {tenant_range: "*"}}`
 			}
 			d.warn(d.at(&list[0]), fmt.Sprintf("services %s and %s list the same members, so Jetway does not know that they share their capacity", quote(f.Service), quote(cl.Service)),

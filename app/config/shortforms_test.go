@@ -129,6 +129,7 @@ func TestMemberAddresses(t *testing.T) {
 	wantMessage(t, "services: {app: {hosts: a.test}}", `key "members" is missing`)
 	wantMessage(t, "services: {a: {hosts: a.test, members: a:1}, b: {hosts: b.test, members: a:1}}", "expected domains: [a] in place of these members")
 	wantMessage(t, "services: {a: {hosts: a.test, members: a:1, domains: {p: {members: p:1, tenant_range: none}}}, b: {hosts: b.test, members: p:1}}", `expected domains: {p: {tenant_range: "*"}} in place`)
+	wantMessage(t, "services: {a: {hosts: a.test, members: a:1, domains: {p: {members: p:1, tenant_range: none}}}, b: {hosts: b.test, members: a:1}}", `expected domains: {a: {tenant_range: "*"}} in place`)
 }
 
 func TestDomainsOfServices(t *testing.T) {

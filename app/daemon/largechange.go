@@ -101,7 +101,7 @@ func (t *tenantComponent) storedLosses(c *change) (list []string) {
 	return append(t.lossesBetween(c.old, c.next, storedUse{}), t.takenHosts(c.old, c.next)...)
 }
 
-// takenHosts says which hosts a change takes from a wildcard, and gives to another service, although a stored tenant has their name.
+// takenHosts says which hosts a change takes from a wildcard, and gives to another service or the admin API, although a stored tenant has their name.
 func (t *tenantComponent) takenHosts(old, next *config.Config) (list []string) {
 	serviceOf := map[string]string{}
 	for _, c := range old.Clusters {
@@ -109,15 +109,21 @@ func (t *tenantComponent) takenHosts(old, next *config.Config) (list []string) {
 			serviceOf[host] = c.Service
 		}
 	}
+	look := func(host, service, to string) {
+		name, parent, _ := strings.Cut(host, ".")
+		parent, _, _ = strings.Cut(parent, "/")
+		if was := serviceOf["*."+parent]; was != "" && was != service && serviceOf[host]+serviceOf[name+"."+parent] == "" && t.stored.Named(name).Exists() {
+			serviceOf[host] = to
+			list = append(list, fmt.Sprintf("%s has the name of a stored tenant, and goes from service %s to %s", host, was, to))
+		}
+	}
 	for _, c := range next.Clusters {
 		for _, host := range c.Hosts {
-			name, parent, _ := strings.Cut(host, ".")
-			parent, _, _ = strings.Cut(parent, "/")
-			if was := serviceOf["*."+parent]; was != "" && was != c.Service && serviceOf[host]+serviceOf[name+"."+parent] == "" && t.stored.Named(name).Exists() {
-				serviceOf[host] = c.Service
-				list = append(list, fmt.Sprintf("%s has the name of a stored tenant, and goes from service %s to %s", host, was, c.Service))
-			}
+			look(host, c.Service, c.Service)
 		}
+	}
+	if next.Admin.Host != old.Admin.Host {
+		look(next.Admin.Host, "", "the admin API")
 	}
 	return list
 }

@@ -59,6 +59,11 @@ amounts: [`+amount+`]}, services: {`+service+`: {hosts: ["*.app.test"], domains:
 	if got, err := lb.reloader.dryRun(); got != "acme.app.test has the name of a stored tenant, and goes from service app to site" || err != nil {
 		t.Errorf("a new service: %q, %v", got, err)
 	}
+	withAdminHost := *cfg
+	withAdminHost.Admin.Host = "acme.app.test"
+	if got := lb.tenants.takenHosts(cfg, &withAdminHost); len(got) != 1 || !strings.HasSuffix(got[0], "to the admin API") {
+		t.Errorf("admin.host: %q", got)
+	}
 	service, amount = "shop", "words"
 	write("gold: {}", private)
 	const want = "1 stored tenants lose their own quota for amount tokens; 1 stored tenants lose their own quota for service app"
