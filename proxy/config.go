@@ -84,7 +84,7 @@ type ListenerConfig struct {
 	HTTP2 HTTP2Mode `key:"http2" words:"tls,always,never" default:"tls"`
 	// also offer [HTTP/3](https.md#http3), on the same port with UDP; needs tls. A connection stalls if the MTU of its path falls
 	HTTP3 bool `key:"http3"`
-	// redirect all requests over plain HTTP to HTTPS (status 308) at the first listener with TLS, unless they have no Host, see [HTTPS](https.md); empty: serve them
+	// redirect all requests over plain HTTP to HTTPS (status 308) at the first listener with TLS, unless they have no Host or are below /.well-known/acme-challenge/, see [HTTPS](https.md); empty: serve them
 	RedirectPort uint16 `key:"redirect" is:"https"` // the public port for HTTPS; 0: none
 	// SiteKeyFile has the shared key of the sites. Then the clients are load balancers of other sites.
 	SiteKeyFile string

@@ -225,10 +225,26 @@ func (p *endpointPool) handshake(ctx context.Context, conn net.Conn) (*tls.Conn,
 		err = errNoHTTP2
 	}
 	if err != nil {
-		p.noteTLSError(err)
+		p.noteTLSError(asLocalError(err))
 		return nil, fmt.Errorf("%w: %w", errHandshake, err)
 	}
 	return tc, nil
+}
+
+// asLocalError marks the errors of a handshake for which crypto/tls has sent an alert, as for a certificate that it cannot parse.
+func asLocalError(err error) error {
+	if _, ofNetwork := errors.AsType[net.Error](err); ofNetwork || err == io.EOF || err == io.ErrUnexpectedEOF || err == context.Canceled || isRefusal(err) {
+		return err
+	}
+	return &net.OpError{Op: "local error", Err: err}
+}
+
+// isRefusal reports whether an error is a tlsRefusal.
+func isRefusal(err error) bool {
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
+	op, _ := errors.AsType[*net.OpError](err)
+	return untrusted || notTLS || err == errNoHTTP2 || op != nil && op.Op == "remote error"
 }
 
 // endNotingConn gives a connection without an event loop the method AtEnd of a tcp.Socket, for upload.hidesBreak.
@@ -251,10 +267,8 @@ func (c *endNotingConn) Read(b []byte) (int, error) {
 // If Jetway has sent the alert, it only logs the error. A member that renegotiates for some paths, as IIS does to get a
 // certificate, still serves the others.
 func (p *endpointPool) noteTLSError(err error) {
-	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
 	op, _ := errors.AsType[*net.OpError](err)
-	lasts := untrusted || notTLS || err == errNoHTTP2 || op != nil && op.Op == "remote error"
+	lasts := isRefusal(err)
 	if !lasts && (op == nil || op.Op != "local error") {
 		return
 	}

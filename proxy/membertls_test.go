@@ -190,6 +190,22 @@ func TestRefusedRenegotiation(t *testing.T) {
 	}
 }
 
+func TestCertificateThatCannotBeParsed(t *testing.T) {
+	t.Parallel()
+	broken := &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{{0x30, 0}}, PrivateKey: newTestCert(t, "m.test").PrivateKey}}}
+	e := startProxy(t, nil, startMember(t, func(c net.Conn) { tls.Server(c, broken).Handshake() })).router.Table().Upstreams()[0].Endpoints()[0]
+	var logged bytes.Buffer
+	p := &endpointPool{pools: NewPools(zerolog.New(&logged)), endpoint: e, tls: &memberTLS{Config: &tls.Config{InsecureSkipVerify: true}, endpointTLS: &endpointTLS{}}}
+	conn, err := net.Dial("tcp", e.Address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if _, err := p.handshake(t.Context(), conn); err == nil || !strings.Contains(logged.String(), "x509: malformed") {
+		t.Errorf("%v, and the log has %q", err, &logged)
+	}
+}
+
 // TestHostAsSNI: each host has connections of its own, with a certificate for it or for the member.
 func TestHostAsSNI(t *testing.T) {
 	t.Parallel()

@@ -65,10 +65,7 @@ func (s *Server) CertificateFiles() (list []CertificateFile) {
 			return
 		}
 		listed[p.Certificate] = true
-		f := CertificateFile{Certificate: p.Certificate, Hosts: p.Names(), NotAfter: p.Loaded.Leaf.NotAfter}
-		if p.ReloadError != nil {
-			f.Problem = p.ReloadError.Error()
-		}
+		f := CertificateFile{Certificate: p.Certificate, Hosts: p.Names(), NotAfter: p.Loaded.Leaf.NotAfter, Problem: p.WhyOld(time.Now())}
 		list = append(list, f)
 	})
 	return list

@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -62,7 +63,17 @@ func (lb *loadBalancer) certificateFuncs() admin.Certificates {
 	}}
 }
 
-// endingCertificates describes those that expire soon or have expired. Listeners report their own.
+// checkCertificatesForUpgrade refuses while a listener uses a certificate that only this process has.
+func (lb *loadBalancer) checkCertificatesForUpgrade() error {
+	for _, f := range lb.server.CertificateFiles() {
+		if f.Problem != "" && !lb.reloader.upgradesFile.Load() { // another configuration can be the cure
+			return fmt.Errorf("a new process would lack the old certificate, which is in use in place of %q: %s", f.CertFile, f.Problem)
+		}
+	}
+	return nil
+}
+
+// endingCertificates describes those that expire soon, have expired, or are not valid yet. Listeners report their own.
 func endingCertificates(cfg *config.Config, now time.Time) (lines []string) {
 	uses := map[[2]string]string{{cfg.Admin.CertFile, cfg.Admin.KeyFile}: "admin.tls"}
 	if s := cfg.Standby; s != nil {
@@ -79,7 +90,7 @@ func endingCertificates(cfg *config.Config, now time.Time) (lines []string) {
 	for names, use := range uses {
 		loaded, _, err := pemfile.ReadPair(names[0], names[1]) // a reload reports the error
 		// Such certificates often last only a day, and are renewed after two thirds of it.
-		if err != nil || loaded.Leaf.NotAfter.Sub(now) > loaded.Leaf.NotAfter.Sub(loaded.Leaf.NotBefore)/4 {
+		if err != nil || !now.Before(loaded.Leaf.NotBefore) && loaded.Leaf.NotAfter.Sub(now) > loaded.Leaf.NotAfter.Sub(loaded.Leaf.NotBefore)/4 {
 			continue
 		}
 		pair := certs.Pair{Certificate: certs.Certificate{CertFile: names[0]}, Loaded: loaded}

@@ -25,7 +25,7 @@ func TestEndingCertificates(t *testing.T) {
 	cfg.Clusters, cfg.Standby = []balancer.ClusterConfig{cluster, cluster}, &standby.Config{}
 	cfg.Admin.CertFile, cfg.Admin.KeyFile = write()
 	cfg.Standby.TLS.CertFile, cfg.Standby.TLS.KeyFile = write()
-	for left, want := range map[time.Duration]int{12 * time.Hour: 0, time.Hour: 3, -time.Hour: 3} {
+	for left, want := range map[time.Duration]int{1000 * time.Hour: 3, 12 * time.Hour: 0, time.Hour: 3, -time.Hour: 3} {
 		if got := endingCertificates(cfg, cert.NotAfter.Add(-left)); len(got) != want {
 			t.Errorf("%v before the end: %q", left, got)
 		}

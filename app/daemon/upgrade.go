@@ -232,6 +232,9 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 	if err := lb.reloader.checkFilesForUpgrade(); err != nil {
 		return r, err
 	}
+	if err := lb.checkCertificatesForUpgrade(); err != nil {
+		return r, err
+	}
 	if err := lb.program.try(ctx); err != nil {
 		return r, err
 	}

@@ -85,6 +85,10 @@ func noCertificate(path string, blocks []block) error {
 	switch {
 	case b.damage != "":
 		return damaged(path, b)
+	case b.kind == certificateKind:
+		if _, err := x509.ParseCertificate(b.der); err != nil {
+			return &Error{path, problem.New(fmt.Sprintf("contains no certificate that can be used; the block %s fails with %q", b, err), "a certificate that follows RFC 5280")}
+		}
 	case b.kind == "PKCS7":
 		return &Error{path, convertible(path, "is PKCS #7 (.p7b)", "openssl pkcs7 -print_certs -in FILE -out NEW")}
 	case b.kind == "TRUSTED CERTIFICATE":

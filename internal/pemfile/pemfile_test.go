@@ -190,6 +190,13 @@ func TestReadAuthorities(t *testing.T) {
 	f(a.pem+"old: "+b.pem, 1, a)
 }
 
+func TestWhyGoRefusesCertificate(t *testing.T) {
+	_, err := ReadLeaves(write(t, filepath.Join(t.TempDir(), "cert"), encode("CERTIFICATE", []byte{0x30, 0})))
+	if err == nil || !strings.Contains(err.Error(), "x509: malformed") {
+		t.Error(err)
+	}
+}
+
 // FuzzBlocks: there is no panic, and no certificate that package pem finds is left out without a word.
 func FuzzBlocks(f *testing.F) {
 	f.Add("x\n" + encode("CERTIFICATE", []byte{0x30, 0}) + "-----BEGIN A-----\nk: v\n\nAA==\n-----END A-----")

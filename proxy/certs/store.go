@@ -109,6 +109,17 @@ func (p *Pair) Warning(now time.Time) string {
 	return ""
 }
 
+// WhyOld says why clients get an earlier certificate than that in the files; empty: they do not.
+func (p *Pair) WhyOld(now time.Time) string {
+	switch begin := p.Loaded.Leaf.NotBefore; {
+	case p.ReloadError != nil:
+		return p.ReloadError.Error()
+	case now.Before(begin) && isValid(p.previous, now):
+		return "the new certificate is not valid before " + begin.UTC().Format(time.RFC3339)
+	}
+	return ""
+}
+
 // findUnexpired returns the certificate that was loaded from the same files,
 // nil if it has expired.
 func (cs *Store) findUnexpired(f Certificate) *tls.Certificate {

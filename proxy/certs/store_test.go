@@ -127,6 +127,9 @@ func TestRenewalBeforeItsTime(t *testing.T) {
 			if w := cs.Pairs[0].Warning(time.Now()); !strings.Contains(w, warning) || warning == "" && w != "" {
 				t.Errorf("the warning is %q", w)
 			}
+			if why := cs.Pairs[0].WhyOld(time.Now()); (why == "") != (warning == "") {
+				t.Errorf("it is old, because: %q", why)
+			}
 		}
 		write(1, 0)
 		write(2, time.Hour)
