@@ -1,9 +1,9 @@
 package outbound
 
 import (
-	"cmp"
 	"context"
 	"net"
+	"slices"
 	"time"
 )
 
@@ -28,15 +28,20 @@ func Dial(timeout time.Duration) func(ctx context.Context, network, address stri
 		if err != nil {
 			return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 		}
+		// The other family comes second, because one without a route fails with all its addresses.
+		if i := slices.IndexFunc(ips, func(a net.IPAddr) bool { return (a.IP.To4() == nil) != (ips[0].IP.To4() == nil) }); i > 1 {
+			ips[1], ips[i] = ips[i], ips[1]
+		}
 		return firstOf(ctx, len(ips), func(ctx context.Context, i int) (net.Conn, error) {
 			return (&net.Dialer{Timeout: timeout}).DialContext(ctx, network, net.JoinHostPort(ips[i].String(), port))
 		})
 	}
 }
 
-// firstOf returns the first connection of count tries, or else the first error.
+// firstOf returns the first connection of count tries, or else the error of the first try.
 func firstOf(ctx context.Context, count int, dial func(ctx context.Context, i int) (net.Conn, error)) (_ net.Conn, first error) {
 	type result struct {
+		try  int
 		conn net.Conn
 		err  error
 	}
@@ -51,7 +56,7 @@ func firstOf(ctx context.Context, count int, dial func(ctx context.Context, i in
 			go func() {
 				conn, err := dial(ctx, i)
 				select {
-				case results <- result{conn, err}:
+				case results <- result{i, conn, err}:
 				case <-returned:
 					if err == nil {
 						conn.Close()
@@ -64,7 +69,9 @@ func firstOf(ctx context.Context, count int, dial func(ctx context.Context, i in
 			if r.err == nil {
 				return r.conn, nil
 			}
-			failed, first = failed+1, cmp.Or(first, r.err)
+			if failed++; r.try == 0 {
+				first = r.err
+			}
 		case <-next:
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,13 +19,13 @@ func TestFirstAddressThatResponds(t *testing.T) {
 			began, others := time.Now(), make(chan net.Conn, len(delays))
 			conn, err := firstOf(t.Context(), len(delays), func(_ context.Context, i int) (net.Conn, error) {
 				if time.Sleep(delays[i]); delays[i] == refuses || delays[i] == silent {
-					return nil, errors.New("no connection")
+					return nil, errors.New(strconv.Itoa(i))
 				}
 				ours, theirs := net.Pipe()
 				others <- theirs
 				return ours, nil
 			})
-			if took := time.Since(began); took != want || (err == nil) != connects {
+			if took := time.Since(began); took != want || (err == nil) != connects || err != nil && err.Error() != "0" {
 				t.Fatalf("%v: after %v: %v", delays, took, err)
 			} else if connects {
 				conn.Close()
