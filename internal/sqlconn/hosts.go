@@ -29,6 +29,7 @@ type hosts struct {
 	timeout   time.Duration // for each; 0: loginTimeout
 	keepAlive net.KeepAliveConfig
 	warning   error // about a setting that works, but not as meant
+	lookUp    func(ctx context.Context, name string) ([]string, error)
 	// isGreeting reports whether a server of this kind can begin with these bytes.
 	isGreeting func(first []byte) bool
 }
@@ -36,9 +37,11 @@ type hosts struct {
 // host is one way to get a connection.
 type host struct {
 	address    string
-	isFallback bool // it is tried after all others
+	name       string // to resolve; empty: it is a socket of this machine
+	isFallback bool   // it is tried after all others
 	login      func(ctx context.Context, d *dialer) (driver.Conn, error)
-	failedAt   atomic.Int64 // in Unix nanoseconds; 0: it works
+	failedAt   atomic.Int64           // in Unix nanoseconds; 0: it works
+	detour     atomic.Pointer[string] // the address that has worked after others of name have failed; it comes first
 }
 
 func (h *host) avoid() { h.failedAt.Store(time.Now().UnixNano()) }
@@ -64,7 +67,7 @@ func (h *hosts) connect(ctx context.Context) (*conn, error) {
 	var texts []string
 	var errs []error
 	for _, one := range h.inOrder() {
-		c, err := h.connectTo(ctx, one)
+		c, err := h.connectToAny(ctx, one)
 		if err == nil {
 			one.failedAt.Store(0)
 			return c, nil
@@ -95,11 +98,40 @@ func (h *hosts) inOrder() []*host {
 	return list
 }
 
-func (h *hosts) connectTo(ctx context.Context, one *host) (*conn, error) {
+// connectToAny gives each address of a host the whole timeout, as libpq does. The lookup has the limits of the system, which
+// needs as long to give up on a silent name server.
+func (h *hosts) connectToAny(ctx context.Context, one *host) (c *conn, err error) {
+	ips := []string{""}
+	if one.name != "" {
+		if ips, err = h.lookUp(ctx, one.name); err != nil {
+			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+		}
+	}
+	if d := one.detour.Load(); d != nil {
+		if i := slices.Index(ips, *d); i > 0 {
+			ips[0], ips[i] = ips[i], ips[0]
+		}
+	}
+	var told error // what a server has said, or else the first error
+	for i, ip := range ips {
+		if c, err = h.connectTo(ctx, one, ip); err == nil {
+			if i > 0 {
+				one.detour.Store(&ip)
+			}
+			return c, nil
+		}
+		if told == nil || isOfServer(err) && !isOfServer(told) {
+			told = err
+		}
+	}
+	return nil, told
+}
+
+func (h *hosts) connectTo(ctx context.Context, one *host, ip string) (*conn, error) {
 	began, timeout := time.Now(), cmp.Or(h.timeout, loginTimeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	d := &dialer{keepAlive: h.keepAlive, isGreeting: h.isGreeting, login: ctx}
+	d := &dialer{ip: ip, keepAlive: h.keepAlive, isGreeting: h.isGreeting, login: ctx}
 	inner, err := one.tryLogin(ctx, d)
 	if err == nil && len(h.all) > 1 && inner.(driverConn).Ping(context.Background()) != nil { // d ends it in time
 		inner.Close()
@@ -133,6 +165,7 @@ func (h *host) tryLogin(ctx context.Context, d *dialer) (_ driver.Conn, err erro
 
 // dialer opens the sockets of one connection.
 type dialer struct {
+	ip         string // in place of the host's name; empty: it has none
 	keepAlive  net.KeepAliveConfig
 	isGreeting func(first []byte) bool
 	login      context.Context // closes the socket if it ends before endLogin
@@ -143,6 +176,9 @@ type dialer struct {
 
 // DialContext implements pq.DialerContext.
 func (d *dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	if _, port, err := net.SplitHostPort(address); d.ip != "" && err == nil {
+		address = net.JoinHostPort(d.ip, port)
+	}
 	plain := net.Dialer{KeepAlive: -1, KeepAliveConfig: d.keepAlive}
 	raw, err := plain.DialContext(ctx, network, address)
 	if err != nil || d.isDone.Load() {

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"fmt"
+	"net"
 	"regexp"
 	"strings"
 	"time"
@@ -33,7 +34,7 @@ func mysqlHosts(dsn string, readTLS func() (*tls.Config, error), giveUpAfter tim
 			each = append(each, m[1]+strings.TrimSpace(address)+m[3])
 		}
 	}
-	h := &hosts{driver: &mysql.MySQLDriver{}, keepAlive: defaultKeepAlive(), isGreeting: isGreetingOfMySQL}
+	h := &hosts{driver: &mysql.MySQLDriver{}, keepAlive: defaultKeepAlive(), lookUp: net.DefaultResolver.LookupHost, isGreeting: isGreetingOfMySQL}
 	for _, dsn := range each {
 		cfg := parseMySQL(dsn)
 		if cfg == nil {
@@ -46,7 +47,11 @@ func mysqlHosts(dsn string, readTLS func() (*tls.Config, error), giveUpAfter tim
 		}
 		cfg.Logger = &mysql.NopLogger{} // the callers report errors
 		h.timeout = cfg.Timeout
-		h.all = append(h.all, &host{address: cfg.Addr, login: func(ctx context.Context, d *dialer) (driver.Conn, error) {
+		name := ""
+		if cfg.Net == "tcp" {
+			name, _, _ = net.SplitHostPort(cfg.Addr)
+		}
+		h.all = append(h.all, &host{address: cfg.Addr, name: name, login: func(ctx context.Context, d *dialer) (driver.Conn, error) {
 			c, err := loginToMySQL(ctx, cfg.Clone(), d, readTLS)
 			if err != nil {
 				return nil, err

@@ -67,7 +67,7 @@ func postgresHosts(dsn string) (*hosts, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &hosts{driver: &pq.Driver{}, isGreeting: isGreetingOfPostgres}
+	h := &hosts{lookUp: net.DefaultResolver.LookupHost, driver: &pq.Driver{}, isGreeting: isGreetingOfPostgres}
 	if h.keepAlive, err = s.takeKeepAlive(); err != nil {
 		return nil, err
 	}
@@ -156,11 +156,13 @@ func isSocket(cfg pq.Config) bool {
 }
 
 func postgresHost(cfg pq.Config, isFallback bool) *host {
-	name := cfg.Host
+	name, toResolve := cfg.Host, ""
 	if cfg.Hostaddr.IsValid() {
 		name = cfg.Hostaddr.String()
 	} else if isSocket(cfg) {
 		cfg.SSLMode = pq.SSLModeDisable
+	} else {
+		toResolve = name
 	}
 	login := func(ctx context.Context, d *dialer, cfg pq.Config) (driver.Conn, error) {
 		connector, err := pq.NewConnectorConfig(cfg)
@@ -170,7 +172,7 @@ func postgresHost(cfg pq.Config, isFallback bool) *host {
 		connector.Dialer(d)
 		return connector.Connect(ctx)
 	}
-	return &host{address: net.JoinHostPort(name, strconv.Itoa(int(cfg.Port))), isFallback: isFallback,
+	return &host{address: net.JoinHostPort(name, strconv.Itoa(int(cfg.Port))), name: toResolve, isFallback: isFallback,
 		login: func(ctx context.Context, d *dialer) (driver.Conn, error) {
 			c, err := login(ctx, d, cfg)
 			if e, ok := errors.AsType[*pq.Error](err); ok && e.Code == "28000" && cfg.SSLMode == pq.SSLModePrefer { // as psql does for hostnossl

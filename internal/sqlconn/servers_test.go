@@ -3,6 +3,7 @@ package sqlconn
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -116,6 +118,33 @@ func TestPgBouncerTakesLoginsInVain(t *testing.T) {
 	standby := servePostgres(t, func() (string, string) { return "ERROR", "25006" })
 	checkWrites(t, down+","+servePostgres(t, func() (string, string) { return "", "" }), 0)
 	checkWrites(t, standby+","+servePostgres(t, failOnce("ERROR", "25006")), 3) // the second one is promoted late
+}
+
+// TestNameWithSeveralAddresses: the lookup takes longer than a login may, and the first address is that of a server that hangs.
+func TestNameWithSeveralAddresses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var tried []string
+		h := &hosts{lookUp: func(context.Context, string) ([]string, error) {
+			time.Sleep(2 * loginTimeout)
+			return []string{"192.0.2.1", "192.0.2.2"}, nil
+		}}
+		one := &host{name: "db", login: func(ctx context.Context, d *dialer) (driver.Conn, error) {
+			if tried = append(tried, d.ip); d.ip == "192.0.2.1" {
+				<-ctx.Done()
+			}
+			d.socket, d.unwatch = &socket{Conn: new(net.TCPConn)}, func() bool { return true }
+			return struct{ driverConn }{}, ctx.Err()
+		}}
+		for range 2 {
+			if _, err := h.connectToAny(t.Context(), one); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := strings.Join(tried, " "); got != "192.0.2.1 192.0.2.2 192.0.2.2" {
+			t.Errorf("it has tried %s", got)
+		}
+	})
 }
 
 func TestPausedPgBouncer(t *testing.T) {
