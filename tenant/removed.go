@@ -64,6 +64,9 @@ func (l *List) RemovedIDs() (ids []int64) {
 	return ids
 }
 
+// RemovedName returns the tenant with an ID that a command has removed from its file; empty: there is none.
+func (l *List) RemovedName(id ID) string { return l.removed.tenants[id] }
+
 // HasRemoved reports whether a command has removed the tenant with an ID from its file.
 func (l *List) HasRemoved(id ID) bool { return l != nil && l.removed.tenants[id] != "" }
 

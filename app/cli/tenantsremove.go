@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -25,7 +26,11 @@ If Jetway does not run, it deletes the rest at its start. From a YAML file, a
 database or a service, remove the tenant first; then Jetway must run.`,
 		Example: "  jetway tenants remove acme.com"}
 	editsTenants(c, requireTenantName, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
-		return "", f.Delete(args[0], time.Now())
+		err := f.Delete(args[0], time.Now())
+		if errors.Is(err, tenant.ErrNotFound) {
+			err = fmt.Errorf("%w\nif an editor has removed its line, send DELETE /api/v1/tenants/%s to delete the rest", err, strings.ToLower(args[0]))
+		}
+		return "", err
 	})
 	editFile := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"jetway/balancer"
 	"jetway/tenant"
 )
 
@@ -52,4 +53,32 @@ func tenantHostText(host, name string, refuseUnknown bool) string {
 		text += ", or get 403 if there is none"
 	}
 	return text
+}
+
+// strayOwnHosts warns of the first own host whose target names another tenant, as after a rename. All its requests get 400.
+func (c *Config) strayOwnHosts(f *TenantsFile) []Problem {
+	rules, err := tenant.NewIdentifier(c.Tenants.Identify)
+	if err != nil || !f.HasHosts {
+		return nil
+	}
+	hasOwnRules := func(target string) bool {
+		return slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool {
+			_, has := c.Tenants.Services[cl.Service]
+			return has && slices.ContainsFunc(cl.Hosts, func(pattern string) bool {
+				host, _, _ := strings.Cut(pattern, "/")
+				return host == target || slices.Contains(widerNames(target), host)
+			})
+		})
+	}
+	for i := range f.Entries {
+		hosts, _ := tenant.ParseOwnHosts(f.Entries[i].Name, f.Entries[i].Hosts) // the list has checked them
+		for _, h := range hosts {
+			names := rules.AllNames(&tenant.Request{Host: []byte(h.Target), Path: []byte(h.Path + "/")})
+			if len(names) > 0 && !slices.Contains(names, h.Tenant) && !hasOwnRules(h.Target) {
+				return []Problem{{File: c.tenantsFile, Line: int(f.lines[i]), Expected: "a target with the name " + quote(h.Tenant),
+					Message: fmt.Sprintf("the target of host %s names the tenant %s, so its requests get 400", quote(h.Host), quote(names[0]))}}
+			}
+		}
+	}
+	return nil
 }

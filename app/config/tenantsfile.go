@@ -73,7 +73,7 @@ func (c *Config) ReadTenantList(numbers *tenant.PlanNumbers) (*tenant.List, erro
 	if err != nil {
 		return nil, err
 	}
-	for _, w := range append(f.Warnings, warnings...) {
+	for _, w := range slices.Concat(f.Warnings, warnings, c.strayOwnHosts(f)) {
 		if !slices.Contains(c.Warnings, w) {
 			c.Warnings = append(c.Warnings, w)
 		}
@@ -123,7 +123,7 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 		return list
 	}
 	result.PlanWarnings = inLines(t.unknownPlans(f))
-	result.Warnings = slices.Concat(inLines(f.Warnings), result.PlanWarnings, inLines(repeatedHosts(f, list)))
+	result.Warnings = slices.Concat(inLines(f.Warnings), result.PlanWarnings, inLines(repeatedHosts(f, list)), inLines(reusedIDs(f, list)))
 	return result, nil
 }
 
@@ -226,6 +226,18 @@ func repeatedHosts(f *tenant.File, list *tenant.List) []*sheet.LineError {
 	}
 	at := indexOfTenant(f.Entries, h.Tenant)
 	return []*sheet.LineError{{Line: int(f.Lines[at]), Err: problem.New(what, "each host once")}}
+}
+
+// reusedIDs warns of the first tenant that an editor has given the ID of a removed one.
+func reusedIDs(f *tenant.File, list *tenant.List) []*sheet.LineError {
+	for i := range f.Entries {
+		e := &f.Entries[i]
+		if former := list.RemovedName(e.ID); former != "" && !strings.EqualFold(former, e.Name) {
+			what := fmt.Sprintf("tenant %s has the ID of the removed tenant %s, so members can give it that one's data, and commands cannot change this file", quote(e.Name), quote(former))
+			return []*sheet.LineError{{Line: int(f.Lines[i]), Err: problem.New(what, "a new ID")}}
+		}
+	}
+	return nil
 }
 
 func indexOfTenant(list []tenant.Entry, name string) int {

@@ -1,7 +1,6 @@
 package order
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,7 +62,7 @@ func (e *Env) withNamesOfToday(list []release.Status) []release.Status {
 				if e.Book.DeletedAt([]byte(s.Tenants[n]), tenant.KeyOf(s.Tenants[n], s.IDs[n].Public())) >= s.Since.UnixMilli() {
 					s.Tenants, s.IDs = slices.Delete(s.Tenants, n, n+1), slices.Delete(s.IDs, n, n+1)
 				} else {
-					s.Tenants[n] = cmp.Or(e.StoredName(s.IDs[n]), s.Tenants[n])
+					s.Tenants[n] = e.nameOfToday(s.Tenants[n], s.IDs[n])
 				}
 			}
 		}

@@ -130,7 +130,9 @@ func traceRecord(name string, id tenant.ID, until time.Time) store.Record {
 // nameOfToday returns the name of a tenant that may have been renamed.
 func (e *Env) nameOfToday(former string, id tenant.ID) (name string) {
 	tenants := e.Router.Table().Tenants()
-	if f := tenants.Peek(former); id > 0 && f.Identity() != id {
+	if e.usesStore() {
+		name = e.StoredName(id)
+	} else if f := tenants.Peek(former); id > 0 && f.Identity() != id {
 		tenants.EachID(func(other []byte, is tenant.ID) {
 			if is == id {
 				name = string(other)
