@@ -6,21 +6,26 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"jetway/internal/store"
 	"jetway/internal/store/storetest"
 	"jetway/tenant"
 	"jetway/tenant/orders"
 )
 
+// ballast is a kind whose records only make a copy long.
+const ballast = "ballast"
+
 // cutOffPair starts two peers that have the tenant acme with the ID 1, and separates them.
 func cutOffPair(t *testing.T) (w *storetest.World, a, b *Call) {
 	w = storetest.New(t, 1, func(p *storetest.Process) {
 		e := storedTenantsIn(t, p.Store)
-		e.Add(tokens(), blocks())
+		e.Add(tokens(), blocks(), Kind{Records: func(*Env) store.Kind { return store.Kind{Name: ballast} }})
 		p.Store.Handle(orders.Topic, func(context.Context, []byte) ([]byte, error) { return []byte("{}"), nil })
 		p.Value = &Call{Context: p.Ctx, Env: e}
 	})
@@ -68,15 +73,16 @@ func TestOrderAtPeerThatIsBehind(t *testing.T) {
 		"POST /tokens":             func(_ *Call, r Response) bool { return r.(*NewToken).TenantID == 2 },
 		"POST /blocks":             func(c *Call, _ Response) bool { return slices.Equal(idsWithBlocks(c.Env, "acme"), []tenant.ID{2}) },
 	} {
-		for _, meet := range []func(*testing.T, *storetest.World, *Call){func(_ *testing.T, w *storetest.World, _ *Call) { healSoon(w) }, beginSlowCopy} {
+		for _, meet := range []func(*testing.T, *storetest.World, *Call, *Call){func(_ *testing.T, w *storetest.World, _, _ *Call) { healSoon(w) }, beginSlowCopy} {
 			synctest.Test(t, func(t *testing.T) {
 				w, a, b := nameChangesHands(t)
-				meet(t, w, b)
+				meet(t, w, a, b)
 				const params = "tenant=acme state=suspended name=ci address=192.0.2.1"
 				r, err := runRoute(b, route, params)
-				if err != nil && StatusOf(err) == http.StatusServiceUnavailable { // commands repeat it
-					r = mustRun(t, b, route, params)
-				} else if err != nil {
+				for try := 0; err != nil && StatusOf(err) == http.StatusServiceUnavailable && try < 10; try++ { // as commands do
+					r, err = runRoute(b, route, params)
+				}
+				if err != nil {
 					t.Fatal(err)
 				}
 				if time.Sleep(20 * time.Second); !isRight(a, r) {
@@ -95,25 +101,24 @@ func nameChangesHands(t *testing.T) (w *storetest.World, a, b *Call) {
 	return w, w.Upgrade(w.ProcessOf(w.Hosts[0])).Value.(*Call), b
 }
 
-// beginSlowCopy lets the peers meet, and returns while b copies the tenants for longer than an order waits for a silent peer.
-func beginSlowCopy(t *testing.T, w *storetest.World, b *Call) {
-	w.Distance.Store(int64(4 * time.Second))
-	w.Heal()
-	for began := time.Now(); !b.Store.IsBehind(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(began) > time.Minute {
-			t.Fatal("it does not notice that it is behind")
-		}
+// beginSlowCopy lets the peers meet for a copy of about half a minute. Both have changes, and those of b are the later ones.
+func beginSlowCopy(t *testing.T, w *storetest.World, a, b *Call) {
+	for i := range 400 {
+		a.Table(ballast).Take(store.Here, store.Record{Key: strconv.Itoa(i), Version: store.Version{Number: 1}, Value: strings.Repeat("x", 4<<10)})
 	}
-	time.AfterFunc(time.Second, func() { w.Distance.Store(0) })
+	mustRun(t, b, "POST /tenants", "name=late id=3")
+	w.Narrowness.Store(int64(20 * time.Microsecond))
+	w.Heal()
+	time.Sleep(2 * time.Second)
 }
 
 func TestPeerThatIsAheadAwaitsNoCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, a, b := nameChangesHands(t)
-		for beginSlowCopy(t, w, b); b.Store.IsBehind(); time.Sleep(10 * time.Millisecond) {
-			if a.Store.IsBehind() {
-				t.Fatal("it waits, although it has all changes")
-			}
+		beginSlowCopy(t, w, a, b)
+		mustRun(t, a, "POST /tenants/{tenant}/state", "tenant=acme state=suspended")
+		if a.Stored.Named("late").Exists() {
+			t.Error("the order has waited for the end of the copy")
 		}
 	})
 }

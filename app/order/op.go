@@ -261,7 +261,7 @@ func (op *Op) catchUpOnNames(c *Call) error {
 	switch {
 	case op.Method == http.MethodGet || len(names) == 0:
 	case c.usesStore():
-		if err := c.Stored.CatchUp(c); err != nil {
+		if err := c.Stored.CatchUp(c, names); err != nil {
 			return Busy(err.Error())
 		}
 	case !op.keepsCachedTenant:

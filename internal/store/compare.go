@@ -17,17 +17,23 @@ type shardSums struct {
 	ofShard [shardCount]uint64
 	ofAll   uint64
 	size    int64
-	latest  int64 // the highest Number so far
 }
 
 // count adds an entry, or takes it away.
 func (s *shardSums) count(e *entry, sign int64) {
 	s.ofShard[e.keyHash()%shardCount] ^= e.sum
-	s.ofAll, s.size, s.latest = s.ofAll^e.sum, s.size+sign*e.size(), max(s.latest, e.Number)
+	s.ofAll, s.size = s.ofAll^e.sum, s.size+sign*e.size()
 }
 
 // scope says which kinds one walk through the shards compares.
 type scope struct{ far, last bool }
+
+// A step of a comparison has so many bytes of records that they add about stepTime to its call. On a narrow link, larger ones
+// would hold up all other calls, or never arrive in time.
+const (
+	stepSizeMin, stepSizeMax = 32 << 10, 2 * batchSize
+	stepTime                 = 500 * time.Millisecond
+)
 
 // comparison is the state of compare.
 type comparison struct {
@@ -37,16 +43,16 @@ type comparison struct {
 	at    cursor
 	// sumOfLast is ours at the beginning. What comes later, as from a third one, is passed on as changes, and so keeps its order.
 	sumOfLast  uint64
-	isBehind   bool   // the other side had the later change of these kinds
-	lacking    []byte // records for the next call
-	given, got part   // the next ones; their Copy is 0 if the kinds with GoesLast are the same
+	lacking    []byte        // records for the next call
+	given, got part          // the next ones; their Copy is 0 if the kinds with GoesLast are the same
+	size       int           // of the next step
+	quickest   time.Duration // of its calls
 }
 
 // compare takes the records of all shards that differ, and gives those that the other side lacks.
 func (s *Store) compare(ctx context.Context, with Contact, l *link) (cursor, error) {
 	far := with.Path == Site
-	c := &comparison{store: s, with: with, link: l, at: cursor{sent: s.newest()}}
-	c.sumOfLast, _ = s.ofLast(far)
+	c := &comparison{store: s, with: with, link: l, at: cursor{sent: s.newest()}, sumOfLast: s.sumOfLast(far), size: 2 * stepSizeMin, quickest: callTimeout}
 	err := c.walk(ctx, scope{far, false})
 	if err == nil && c.got.Copy != 0 {
 		err = c.walk(ctx, scope{far, true})
@@ -73,30 +79,27 @@ func (c *comparison) walk(ctx context.Context, p scope) error {
 // step makes one call for up to count shards, and returns how many it has compared.
 func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, error) {
 	s := c.store
-	m := &message{First: first, Count: count, Last: p.last, Part: c.given.next(), records: append(s.first(p.far), c.lacking...)}
-	if m.Sums, m.Most = s.checksums(p); c.at.run == 0 && s.Waiting() {
+	m := &message{First: first, Count: count, Last: p.last, Size: c.size, Part: c.given.next(), records: append(s.first(p.far), c.lacking...)}
+	if m.Sums, m.Most = s.checksums(p, m.Size); c.at.run == 0 && s.Waiting() {
 		m.Most = 1 // requests wait for a copy only after its first reply, so that one must be quick
 	}
 	if m.Part.Ends {
 		m.Change, m.records = c.at.got, s.appendLate(m.records, c.at.sent, c.at.run, p.far)
 	}
+	began := time.Now()
 	reply, err := s.call(ctx, c.with, c.link, m)
-	switch {
-	case err != nil:
+	if err != nil {
 		return 0, err
+	}
+	c.adaptSize(time.Since(began), max(len(m.records), len(reply.records)))
+	switch {
 	case c.at.run == 0:
 		if c.at.run, c.at.got = reply.Run, reply.Newest; reply.SumOfLast != c.sumOfLast {
 			c.given = part{Copy: rand.Uint64() | 1, Line: hash(s.run, c.with.Way)}
-			_, latest := s.ofLast(p.far)
-			c.got, c.isBehind = c.given, reply.LatestOfLast > latest
+			c.got = c.given
 		}
 	case c.at.run != reply.Run:
 		return 0, errors.New("it has restarted")
-	}
-	if c.isBehind {
-		s.mu.Lock()
-		c.link.aheadAt = time.Now()
-		s.mu.Unlock()
 	}
 	sums, err := s.mergePart(c.got.next(), reply.records, sentBy(reply, c.with.Path))
 	slices.Sort(sums)
@@ -107,11 +110,20 @@ func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, 
 	return reply.Count, err
 }
 
+// adaptSize follows a call that has carried so many bytes in one direction.
+func (c *comparison) adaptSize(took time.Duration, carried int) {
+	switch c.quickest = min(c.quickest, took); {
+	case took-c.quickest > stepTime:
+		c.size = max(c.size/2, stepSizeMin)
+	case took-c.quickest < stepTime/2 && carried > c.size/4:
+		c.size = min(2*c.size, stepSizeMax)
+	}
+}
+
 func (s *Store) answerComparison(m, reply *message, far bool) {
-	reply.Newest = s.newest()
-	reply.SumOfLast, reply.LatestOfLast = s.ofLast(far)
+	reply.Newest, reply.SumOfLast = s.newest(), s.sumOfLast(far)
 	p := scope{far, m.Last}
-	sums, most := s.checksums(p)
+	sums, most := s.checksums(p, cmp.Or(m.Size, stepSizeMax))
 	for len(m.Sums) == len(sums) && reply.Count < min(m.Count, shardCount) && len(reply.Shards) < min(most, m.Most) {
 		shard := int(uint(m.First+reply.Count) % shardCount)
 		if reply.Count++; string(sums[8*shard:][:8]) != string(m.Sums[8*shard:][:8]) {
@@ -145,31 +157,21 @@ func (s *Store) first(far bool) (records []byte) {
 	return records
 }
 
-// ofLast returns the checksum and the highest Number of the kinds with GoesLast.
-func (s *Store) ofLast(far bool) (sum uint64, latest int64) {
+func (s *Store) sumOfLast(far bool) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	of := &s.sums[number(far)][1]
-	return of.ofAll, of.latest
+	return s.sums[number(far)][1].ofAll
 }
 
-// IsBehind reports whether a copy is under way from one that has a later change of the kinds with GoesLast.
-func (s *Store) IsBehind() bool {
-	contacts := s.ownContacts()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.ContainsFunc(contacts, func(c Contact) bool { return c.Problem == "" && time.Since(s.linkLocked(c).aheadAt) < callTimeout })
-}
-
-// checksums encodes those of all shards, and returns how many shards fill a message.
-func (s *Store) checksums(p scope) (sums []byte, most int) {
+// checksums encodes those of all shards, and returns how many shards have size bytes.
+func (s *Store) checksums(p scope, size int) (sums []byte, most int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	of := &s.sums[number(p.far)][number(p.last)]
 	for _, sum := range &of.ofShard {
 		sums = binary.LittleEndian.AppendUint64(sums, sum)
 	}
-	return sums, int(min(max(2*batchSize*shardCount/(of.size+1), 1), shardCount))
+	return sums, int(min(max(int64(min(size, stepSizeMax))*shardCount/(of.size+1), 1), shardCount))
 }
 
 // appendShards encodes the records of shards, except those with these sorted checksums.

@@ -47,6 +47,23 @@ func TestTenantsComeLast(t *testing.T) {
 	}
 }
 
+// TestCopyOverNarrowLink: at 50 KB per second, a message of the largest size would outlast its call.
+func TestCopyOverNarrowLink(t *testing.T) {
+	scene(t, false, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+		const count = 600
+		w.Isolate(b)
+		w.Upgrade(b.Process) // so that they must compare
+		for i := range count {
+			of(a.Process).orders.Take(store.Here, store.Record{Key: fmt.Sprint(i), Version: store.Version{Number: 1}, Value: strings.Repeat("x", 4<<10)})
+		}
+		w.Narrowness.Store(int64(20 * time.Microsecond))
+		w.Heal()
+		if time.Sleep(2 * time.Minute); of(b.Process).orders.Len() != count {
+			t.Errorf("%d of %d orders have arrived", of(b.Process).orders.Len(), count)
+		}
+	})
+}
+
 // TestBrokenCopyChangesNothing: both sides have changed a few tenants and their orders in a partition.
 func TestBrokenCopyChangesNothing(t *testing.T) {
 	scene(t, true, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {

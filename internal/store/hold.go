@@ -22,9 +22,6 @@ const (
 // ErrHeld means that other orders have kept Hold waiting for too long.
 var ErrHeld = errors.New("other orders are changing the same;")
 
-// ErrBehind means that a copy has done so, see IsBehind.
-var ErrBehind = errors.New("this load balancer is still copying the tenants of a peer; use that one, or")
-
 // holds has the keys that orders of this process hold, and the number of each order.
 type holds struct {
 	mu   sync.Mutex
@@ -55,13 +52,10 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), isWhol
 	release = func() { s.holds.release(&q) }
 	began := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, 64*time.Millisecond) {
-		triedAt, why := time.Now(), ErrHeld
+		triedAt := time.Now()
 		if s.holds.take(&q) {
 			round := s.askPatiently(asking, Question{Topic: topicHeld, Body: body, Reach: t.Reach, isUrgent: true}) // it waits longer than CatchUp, because a slow peer can hold a key
 			isFree := asking.Err() == nil && !slices.ContainsFunc(round.Answers, func(a Answer) bool { return len(a.Body) > 0 && !a.IsEarlier })
-			if t.GoesLast && s.IsBehind() {
-				isFree, why = false, ErrBehind
-			}
 			if isFree && len(round.Silent) > 0 && round.run != "" {
 				releaseThere, _, err := t.holdInDatabase(asking, keys...)
 				if err == nil {
@@ -79,7 +73,7 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), isWhol
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return nil, false, loop.ErrAbandoned
 			}
-			return nil, false, why
+			return nil, false, ErrHeld
 		}
 	}
 }
@@ -97,17 +91,11 @@ func (t *Table) ConfirmHeld(ctx context.Context, q Question) Round {
 	return t.store.Ask(context.WithoutCancel(ctx), q).Earlier()
 }
 
-// CatchUpPatiently is CatchUp for an order whose meaning depends on the records, see askPatiently. It also waits for a copy that brings them.
-func (t *Table) CatchUpPatiently(ctx context.Context) error {
-	asking, cancel := context.WithTimeout(ctx, readTimeout)
+// CatchUpPatiently is CatchUp for an order whose meaning depends on the records, see askPatiently.
+func (t *Table) CatchUpPatiently(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	t.store.askPatiently(asking, Question{Reach: t.Reach, isUrgent: true})
-	for began := time.Now(); t.GoesLast && t.store.IsBehind(); {
-		if time.Since(began) >= holdPatience || !loop.Pause(ctx, reconnectEvery) {
-			return ErrBehind
-		}
-	}
-	return nil
+	t.store.askPatiently(ctx, Question{Reach: t.Reach, isUrgent: true})
 }
 
 // reconnectEvery is how often askPatiently asks.

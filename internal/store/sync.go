@@ -74,8 +74,10 @@ type message struct {
 	Shards             []int  `json:",omitempty"`
 	Last               bool   `json:",omitempty"` // it is about the kinds with GoesLast, or else about the others
 	SumOfLast          uint64 `json:",omitempty"` // of all records of the former; only in a reply
-	LatestOfLast       int64  `json:",omitempty"` // their highest Number; likewise
+	Size               int    `json:",omitempty"` // about how many bytes of records the reply may have; 0: stepSizeMax
 	Part               part   `json:",omitzero"`
+
+	Preview *wanted `json:",omitempty"` // see AwaitCopyOf
 
 	Question *Question `json:",omitempty"`
 	Relay    []string  `json:",omitempty"` // nodes to which the question is to be passed on
@@ -166,7 +168,6 @@ type link struct {
 	failed     bool
 	triedAt    time.Time
 	repliedAt  time.Time
-	aheadAt    time.Time // its last reply in an unfinished copy, see IsBehind
 	failedAt   time.Time // for the first time in a row
 }
 
@@ -369,7 +370,7 @@ func (s *Store) cursorOf(ctx context.Context, c Contact, l *link) (at cursor, er
 	if at, err = s.compare(ctx, c, l); err == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		l.cursor, l.aheadAt = at, time.Time{}
+		l.cursor = at
 	}
 	return at, err
 }
@@ -385,6 +386,9 @@ func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, e
 	reply.Unreached = s.unreachedAddresses(reply.Joined)
 	if from == Peer { // it gets our list, and can reach some of them that we cannot
 		reply.Lacks = reply.Lacks && s.lacksContact()
+	}
+	if m.Preview != nil && from == Peer {
+		reply.records = s.answerPreview(m.Preview)
 	}
 	if m.Node == s.node && far || m.Sums == nil && m.To != s.run {
 		return reply.encode(), nil

@@ -50,6 +50,14 @@ type Draft struct {
 	read    []string           // what it depends on, for Hold
 }
 
+// keysOfRecords returns those of the tenants that it has read.
+func (w *Draft) keysOfRecords() (keys []string) {
+	for id := range w.byID {
+		keys = append(keys, keyOf(id))
+	}
+	return keys
+}
+
 // Named returns the tenant with a name, whose changes count. It may not exist.
 func (w *Draft) Named(name string) *Tenant {
 	w.read = append(w.read, markName+name)
@@ -249,6 +257,10 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 		held := slices.Compact(slices.Sorted(slices.Values(w.read)))
 		release, isWhole, err := d.table.Hold(ctx, held)
 		if err != nil {
+			return store.Round{}, err
+		}
+		if err := d.table.AwaitCopyOf(ctx, w.keysOfRecords()); err != nil {
+			release()
 			return store.Round{}, err
 		}
 		freesName := false

@@ -62,8 +62,17 @@ func New(s *store.Store, numbers *tenant.PlanNumbers) *Directory {
 	return d
 }
 
-// CatchUp takes the records of all load balancers that answer within a second.
-func (d *Directory) CatchUp(ctx context.Context) error { return d.table.CatchUpPatiently(ctx) }
+// CatchUp takes the records of all load balancers that answer within a second, and waits for a copy that would change the tenants with these names.
+func (d *Directory) CatchUp(ctx context.Context, names []string) error {
+	d.table.CatchUpPatiently(ctx)
+	var keys []string
+	for _, name := range names {
+		if t := d.Named(strings.ToLower(name)); t.Exists() {
+			keys = append(keys, keyOf(t.ID))
+		}
+	}
+	return d.table.AwaitCopyOf(ctx, keys)
+}
 
 // Renames returns how often a tenant has lost its name, by a rename or a deletion.
 func (d *Directory) Renames() uint64 { return d.renames.Load() }

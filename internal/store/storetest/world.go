@@ -33,6 +33,7 @@ type World struct {
 	// HidesAbsent lets gossip name only the hosts that are connected.
 	HidesAbsent bool
 	Distance    atomic.Int64 // nanoseconds that each message needs in addition
+	Narrowness  atomic.Int64 // the same for each of its bytes
 
 	ctx     context.Context
 	random  *mathrand.Rand
@@ -248,9 +249,9 @@ func (p *Process) Contacts() (list []store.Contact) {
 }
 
 // travel takes a message from a process to a host, and returns the process there; nil: it is lost.
-func (w *World) travel(from *Process, to *Host) *Process {
+func (w *World) travel(from *Process, to *Host, message []byte) *Process {
 	w.Sleep(20 * time.Millisecond)
-	time.Sleep(time.Duration(w.Distance.Load()))
+	time.Sleep(time.Duration(w.Distance.Load() + w.Narrowness.Load()*int64(len(message))))
 	w.Lock()
 	defer w.Unlock()
 	if from.Host.Process != from || from.Host.Cut[to] || w.Lossy && w.random.IntN(30) == 0 {
@@ -266,9 +267,9 @@ func (p *Process) Call(ctx context.Context, to store.Contact, message []byte) ([
 	i := slices.IndexFunc(w.Hosts, func(h *Host) bool { return h.Name == to.Way })
 	h := w.Hosts[max(i, 0)]
 	w.Unlock()
-	if there := w.travel(p, h); i >= 0 && there != nil {
+	if there := w.travel(p, h, message); i >= 0 && there != nil {
 		reply, err := there.Store.Serve(there.Ctx, to.Path, message)
-		if w.travel(there, p.Host) == p && ctx.Err() == nil {
+		if w.travel(there, p.Host, reply) == p && ctx.Err() == nil {
 			return reply, err
 		}
 	}

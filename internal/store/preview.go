@@ -1,0 +1,78 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"jetway/internal/loop"
+)
+
+// A copy can take longer than an order waits for a silent peer. An order whose meaning depends on a few records therefore asks
+// for these ahead of the copy. It takes none of them, because half a copy is a state that nobody has ordered.
+
+// ErrBehind means that a copy has kept AwaitCopyOf waiting for too long.
+var ErrBehind = errors.New("a peer has changed this tenant, and this load balancer is still copying that; use the peer, or")
+
+// AwaitCopyOf returns when no unfinished copy from a peer would change the records with these keys. A silent peer does not count.
+func (t *Table) AwaitCopyOf(ctx context.Context, keys []string) error {
+	coming := t.store.preview(ctx, t, keys)
+	isNews := func(r Record) bool {
+		old := t.Get(r.Key)
+		return t.merged(old, r) != old
+	}
+	for began := time.Now(); slices.ContainsFunc(coming, isNews); {
+		if time.Since(began) >= holdPatience || !loop.Pause(ctx, reconnectEvery) {
+			return ErrBehind
+		}
+	}
+	return nil
+}
+
+// preview returns what those peers have for some keys with whom this process has yet to compare all records.
+func (s *Store) preview(ctx context.Context, t *Table, keys []string) []Record {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	contacts := s.ownContacts()
+	parts := make([][]Record, len(contacts))
+	var all sync.WaitGroup
+	for i, c := range contacts {
+		if c.Path != Peer || c.IsSelf || c.Problem != "" || len(keys) == 0 || s.hasCompared(c) {
+			continue
+		}
+		all.Go(func() {
+			if reply, err := s.call(ctx, c, s.linkTo(c), &message{Preview: &wanted{t.Name, keys}}); err == nil {
+				decodeRecords(reply.records, func(_ []byte, _ Reach, r Record) { parts[i] = append(parts[i], r) }) // the copy reports an error
+			}
+		})
+	}
+	all.Wait()
+	return slices.Concat(parts...)
+}
+
+func (s *Store) hasCompared(c Contact) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.linkLocked(c)
+	return l.run != 0 || l.isEarlier
+}
+
+// wanted names the records of a preview. Its texts must be UTF-8.
+type wanted struct {
+	Kind string
+	Keys []string
+}
+
+func (s *Store) answerPreview(w *wanted) (records []byte) {
+	s.mu.Lock()
+	t := s.tables[w.Kind]
+	s.mu.Unlock()
+	for i := 0; t != nil && i < len(w.Keys) && len(records) < batchSize; i++ {
+		if e := t.find(w.Keys[i]); e != nil {
+			records = e.appendTo(records)
+		}
+	}
+	return records
+}
