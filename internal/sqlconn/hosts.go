@@ -41,10 +41,13 @@ type host struct {
 	isFallback bool   // it is tried after all others
 	login      func(ctx context.Context, d *dialer) (driver.Conn, error)
 	failedAt   atomic.Int64           // in Unix nanoseconds; 0: it works
-	detour     atomic.Pointer[string] // the address that has worked after others of name have failed; it comes first
+	detour     atomic.Pointer[string] // the address that has worked after others of name have failed; it comes first until avoid
 }
 
-func (h *host) avoid() { h.failedAt.Store(time.Now().UnixNano()) }
+func (h *host) avoid() {
+	h.failedAt.Store(time.Now().UnixNano())
+	h.detour.Store(nil) // it can have led to a standby
+}
 
 // defaultKeepAlive notices a dead server within 25 s, and keeps a firewall from forgetting the connection.
 func defaultKeepAlive() net.KeepAliveConfig {

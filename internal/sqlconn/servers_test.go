@@ -136,12 +136,15 @@ func TestNameWithSeveralAddresses(t *testing.T) {
 			d.socket, d.unwatch = &socket{Conn: new(net.TCPConn)}, func() bool { return true }
 			return struct{ driverConn }{}, ctx.Err()
 		}}
-		for range 2 {
+		for i := range 3 {
+			if i == 2 {
+				one.avoid()
+			}
 			if _, err := h.connectToAny(t.Context(), one); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if got := strings.Join(tried, " "); got != "192.0.2.1 192.0.2.2 192.0.2.2" {
+		if got := strings.Join(tried, " "); got != "192.0.2.1 192.0.2.2 192.0.2.2 192.0.2.1 192.0.2.2" {
 			t.Errorf("it has tried %s", got)
 		}
 	})
