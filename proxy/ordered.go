@@ -54,6 +54,7 @@ type CertificateFile struct {
 	certs.Certificate
 	Hosts    []string
 	NotAfter time.Time
+	IsValid  bool   // clients get one that is valid now
 	Problem  string // why the newest version of the file cannot be used; empty: it is in use
 }
 
@@ -65,7 +66,7 @@ func (s *Server) CertificateFiles() (list []CertificateFile) {
 			return
 		}
 		listed[p.Certificate] = true
-		f := CertificateFile{Certificate: p.Certificate, Hosts: p.Names(), NotAfter: p.Loaded.Leaf.NotAfter, Problem: p.WhyOld(time.Now())}
+		f := CertificateFile{Certificate: p.Certificate, Hosts: p.Names(), NotAfter: p.Loaded.Leaf.NotAfter, IsValid: p.HasValid(time.Now()), Problem: p.WhyOld(time.Now())}
 		list = append(list, f)
 	})
 	return list

@@ -13,6 +13,7 @@ import (
 	"jetway/app/standby"
 	"jetway/internal/pemfile"
 	"jetway/internal/store"
+	"jetway/proxy"
 	"jetway/proxy/certs"
 )
 
@@ -63,11 +64,16 @@ func (lb *loadBalancer) certificateFuncs() admin.Certificates {
 	}}
 }
 
-// checkCertificatesForUpgrade refuses while a listener uses a certificate that only this process has.
-func (lb *loadBalancer) checkCertificatesForUpgrade() error {
-	for _, f := range lb.server.CertificateFiles() {
-		if f.Problem != "" && !lb.reloader.upgradesFile.Load() { // another configuration can be the cure
-			return fmt.Errorf("a new process would lack the old certificate, which is in use in place of %q: %s", f.CertFile, f.Problem)
+// checkCertificatesForUpgrade refuses if a new process would replace a valid certificate by one that is not. Only this one has the former.
+func checkCertificatesForUpgrade(cfg *config.Config, inUse []proxy.CertificateFile, now time.Time) error {
+	for _, f := range inUse {
+		loaded, _, err := pemfile.ReadPair(f.CertFile, f.KeyFile) // the new process reports the error
+		if !f.IsValid || err != nil || certs.IsValid(loaded, now) {
+			continue
+		}
+		next, _ := loadNext(cfg) // a new program can understand more
+		if slices.Contains(cmp.Or(next, cfg).AllFiles(), f.CertFile) {
+			return fmt.Errorf("%s, and a new process would lack the old one", (&certs.Pair{Certificate: f.Certificate, Loaded: loaded}).Warning(now))
 		}
 	}
 	return nil

@@ -9,6 +9,8 @@ import (
 	"jetway/app/config"
 	"jetway/app/standby"
 	"jetway/balancer"
+	"jetway/proxy"
+	"jetway/proxy/certs"
 	"jetway/test/harness"
 )
 
@@ -30,4 +32,26 @@ func TestEndingCertificates(t *testing.T) {
 			t.Errorf("%v before the end: %q", left, got)
 		}
 	}
+}
+
+func TestUpgradeKeepsValidCertificate(t *testing.T) {
+	cert, certPEM, keyPEM := harness.Certificate(t, "lb.test")
+	const plain = `services: {app: {hosts: [lb.test], members: ["192.0.2.1:80"]}}`
+	dir, lb := loadWithFiles(t, map[string]string{"both.pem": certPEM + keyPEM,
+		"loadbalancer.conf": `loadbalancer: {listeners: [{address: ":8443", tls: {certificates: [{cert_file: both.pem, key_file: both.pem}]}}]}` + "\n" + plain})
+	file := filepath.Join(dir, "both.pem")
+	f := func(servesValid bool, now time.Time, isRefused bool) {
+		t.Helper()
+		inUse := []proxy.CertificateFile{{Certificate: certs.Certificate{CertFile: file, KeyFile: file}, IsValid: servesValid}}
+		if err := checkCertificatesForUpgrade(lb.reloader.current.Load(), inUse, now); (err != nil) != isRefused {
+			t.Errorf("got %v", err)
+		}
+	}
+	early, late := cert.NotBefore.Add(-time.Hour), cert.NotAfter.Add(time.Hour)
+	f(true, cert.NotBefore, false)
+	f(true, early, true)
+	f(true, late, true)
+	f(false, late, false)
+	os.WriteFile(filepath.Join(dir, "loadbalancer.conf"), []byte(plain), 0o600)
+	f(true, late, false)
 }

@@ -232,7 +232,7 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 	if err := lb.reloader.checkFilesForUpgrade(); err != nil {
 		return r, err
 	}
-	if err := lb.checkCertificatesForUpgrade(); err != nil {
+	if err := checkCertificatesForUpgrade(lb.reloader.current.Load(), lb.server.CertificateFiles(), time.Now()); err != nil {
 		return r, err
 	}
 	if err := lb.program.try(ctx); err != nil {

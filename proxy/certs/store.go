@@ -99,7 +99,7 @@ func (p *Pair) Warning(now time.Time) string {
 		return fmt.Sprintf("certificate %q expired on %s", p.CertFile, until)
 	case now.Before(p.Loaded.Leaf.NotBefore):
 		what := fmt.Sprintf("certificate %q is not valid before %s", p.CertFile, p.Loaded.Leaf.NotBefore.UTC().Format(time.RFC3339))
-		if isValid(p.previous, now) {
+		if IsValid(p.previous, now) {
 			what += "; still using the old one, which expires on " + p.previous.Leaf.NotAfter.UTC().Format(time.RFC3339)
 		}
 		return what
@@ -109,12 +109,17 @@ func (p *Pair) Warning(now time.Time) string {
 	return ""
 }
 
+// HasValid reports whether clients get a certificate that is valid at now.
+func (p *Pair) HasValid(now time.Time) bool {
+	return IsValid(p.Loaded, now) || IsValid(p.previous, now)
+}
+
 // WhyOld says why clients get an earlier certificate than that in the files; empty: they do not.
 func (p *Pair) WhyOld(now time.Time) string {
 	switch begin := p.Loaded.Leaf.NotBefore; {
 	case p.ReloadError != nil:
 		return p.ReloadError.Error()
-	case now.Before(begin) && isValid(p.previous, now):
+	case now.Before(begin) && IsValid(p.previous, now):
 		return "the new certificate is not valid before " + begin.UTC().Format(time.RFC3339)
 	}
 	return ""
@@ -141,7 +146,7 @@ func (cs *Store) findValid(f Certificate, now time.Time) *tls.Certificate {
 	}
 	for _, p := range cs.Pairs {
 		for _, c := range p.choices() {
-			if p.Certificate == f && isValid(c, now) {
+			if p.Certificate == f && IsValid(c, now) {
 				return c
 			}
 		}
@@ -149,8 +154,8 @@ func (cs *Store) findValid(f Certificate, now time.Time) *tls.Certificate {
 	return nil
 }
 
-// isValid reports whether now is in the time of a certificate. c can be nil.
-func isValid(c *tls.Certificate, now time.Time) bool {
+// IsValid reports whether now is in the time of a certificate. c can be nil.
+func IsValid(c *tls.Certificate, now time.Time) bool {
 	return c != nil && now.Before(c.Leaf.NotAfter) && !now.Before(c.Leaf.NotBefore)
 }
 
@@ -202,7 +207,7 @@ func bestFor(hello *tls.ClientHelloInfo, list []*tls.Certificate) (best *tls.Cer
 	for _, c := range list {
 		switch {
 		case anyName.SupportsCertificate(c) != nil:
-		case isValid(c, now):
+		case IsValid(c, now):
 			return c
 		case best == nil, now.After(best.Leaf.NotAfter) && now.Before(c.Leaf.NotAfter):
 			best = c
