@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"jetway/balancer"
 	"jetway/tenant"
 )
 
@@ -57,28 +56,52 @@ func tenantHostText(host, name string, refuseUnknown bool) string {
 
 // strayOwnHosts warns of the first own host whose target names another tenant, as after a rename. All its requests get 400.
 func (c *Config) strayOwnHosts(f *TenantsFile) []Problem {
-	rules, err := tenant.NewIdentifier(c.Tenants.Identify)
-	if err != nil || !f.HasHosts {
+	if !f.HasHosts {
 		return nil
 	}
-	hasOwnRules := func(target string) bool {
-		return slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool {
-			_, has := c.Tenants.Services[cl.Service]
-			return has && slices.ContainsFunc(cl.Hosts, func(pattern string) bool {
-				host, _, _ := strings.Cut(pattern, "/")
-				return host == target || slices.Contains(widerNames(target), host)
-			})
-		})
-	}
+	rulesAt := c.rulesByHost()
 	for i := range f.Entries {
 		hosts, _ := tenant.ParseOwnHosts(f.Entries[i].Name, f.Entries[i].Hosts) // the list has checked them
 		for _, h := range hosts {
-			names := rules.AllNames(&tenant.Request{Host: []byte(h.Target), Path: []byte(h.Path + "/")})
-			if len(names) > 0 && !slices.Contains(names, h.Tenant) && !hasOwnRules(h.Target) {
+			if other := otherTenantAt(&h, rulesAt); other != "" {
 				return []Problem{{File: c.tenantsFile, Line: int(f.lines[i]), Expected: "a target with the name " + quote(h.Tenant),
-					Message: fmt.Sprintf("the target of host %s names the tenant %s, so its requests get 400", quote(h.Host), quote(names[0]))}}
+					Message: fmt.Sprintf("the target of host %s names the tenant %s, so its requests get 400", quote(h.Host), quote(other))}}
 			}
 		}
 	}
 	return nil
+}
+
+// rulesByHost returns those of each service at a name in the host patterns.
+func (c *Config) rulesByHost() map[string]map[string]*tenant.Identifier {
+	all := map[string]map[string]*tenant.Identifier{}
+	for i := range c.Clusters {
+		cl := &c.Clusters[i]
+		rules, err := tenant.NewIdentifier(c.identifyIn(cl.Service))
+		for j := 0; err == nil && j < len(cl.Hosts); j++ {
+			name, _, _ := strings.Cut(cl.Hosts[j], "/")
+			if all[name] == nil {
+				all[name] = map[string]*tenant.Identifier{}
+			}
+			all[name][cl.Service] = rules
+		}
+	}
+	return all
+}
+
+// otherTenantAt returns the tenant that all services at the target of a host find in place of its owner; empty: there is none.
+func otherTenantAt(h *tenant.OwnHost, rulesAt map[string]map[string]*tenant.Identifier) (other string) {
+	for _, name := range slices.Insert(widerNames(h.Target), 0, h.Target) {
+		for _, rules := range rulesAt[name] {
+			names := rules.AllNames(&tenant.Request{Host: []byte(h.Target), Path: []byte(h.Path + "/")})
+			if len(names) == 0 || names[0] == h.Tenant {
+				return ""
+			}
+			other = max(other, names[0])
+		}
+		if other != "" {
+			break
+		}
+	}
+	return other
 }

@@ -234,7 +234,7 @@ func reusedIDs(f *tenant.File, list *tenant.List) []*sheet.LineError {
 		e := &f.Entries[i]
 		if former := list.RemovedName(e.ID); former != "" && !strings.EqualFold(former, e.Name) {
 			what := fmt.Sprintf("tenant %s has the ID of the removed tenant %s, so members can give it that one's data, and commands cannot change this file", quote(e.Name), quote(former))
-			return []*sheet.LineError{{Line: int(f.Lines[i]), Err: problem.New(what, "a new ID")}}
+			return []*sheet.LineError{{Line: int(f.Lines[i]), Err: problem.New(what, "a new ID; if it is the same tenant, delete the line #removed with this ID")}}
 		}
 	}
 	return nil

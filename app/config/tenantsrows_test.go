@@ -29,6 +29,7 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, www: {h
 	f("Acme,1,b.test=acme.a.test c.test=a.test/t/acme d.test=a.test e.test=www.a.test", "")
 	f("acme,1,\napex,2,b.test=bolt.a.test", `:3: the target of host "b.test" names the tenant "bolt"`)
 	f("apex,1,b.test=a.test/t/acme", `names the tenant "acme"`)
+	f("apex,1,b.test=acme.a.test/t/apex", `names the tenant "acme"`)
 	f("#removed acme,1,\nacme,1,\nbolt,2,", "")
 	f("#removed acme,1,\nbolt,1,", `:3: tenant "bolt" has the ID of the removed tenant "acme"`)
 }
