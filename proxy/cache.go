@@ -69,6 +69,7 @@ func (a *attempt) isReplaced() bool {
 		r.filters.LeaveCache()
 		return false
 	}
+	r.filters.SentAt = time.Unix(0, a.startedAt)
 	if r.reply = r.filters.RunReplace(h); r.reply == nil {
 		if r.filters.Refresh {
 			r.repeatInBackground()

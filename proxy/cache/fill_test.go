@@ -136,3 +136,15 @@ func TestEvictionDuringRefresh(t *testing.T) {
 		p.has("new")
 	})
 }
+
+func TestWaitInQueueIsNoAge(t *testing.T) {
+	withPage(t, func(p page) {
+		v := p.ask()
+		time.Sleep(time.Minute)
+		v.SentAt = time.Now()
+		p.respond(v, 200, "fresh")
+		if got := p.ask().Result; got != Hit {
+			t.Errorf("the next request is %v", got)
+		}
+	})
+}

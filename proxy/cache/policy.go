@@ -154,7 +154,7 @@ func find(fields []http1.Field, name string) (value []byte, count int) {
 
 // readPolicy reads the headers that a member has sent.
 func (v *Visit) readPolicy(status int, fields []http1.Field, now time.Time) (p policy, why refusal) {
-	o, asked := v.Options, v.askedAt
+	o, asked := v.Options, cmp.Or(v.SentAt, v.askedAt)
 	has := func(name string) bool { _, n := find(fields, name); return n > 0 }
 	d, cdn := readDirectives(fields, "cache-control"), readDirectives(fields, "cdn-cache-control")
 	d.private = d.private && !(v.IsPublic && o.IgnorePrivate)

@@ -56,6 +56,8 @@ type Visit struct {
 	// Refresh says that the caller must repeat the request with Background: after Begin because the entry is old, after
 	// Replace because the member has not sent the whole response.
 	Refresh bool
+	// SentAt is when a member got the request, after its wait in a queue. The caller sets it before Replace.
+	SentAt time.Time
 
 	key, scratch, out []byte
 	addedLines        []byte   // see added

@@ -64,8 +64,11 @@ func (c *Cache) New(*Env) (Filter, error) {
 			return nil
 		},
 		Replace: func(x *Exchange, h *http1.Response) *Reply {
-			switch v, ok := x.State.(*cacheVisit); {
-			case !ok:
+			v, ok := x.State.(*cacheVisit)
+			if !ok {
+				return nil
+			}
+			switch v.SentAt = x.SentAt; {
 			case v.Replace(h):
 				return v.respond()
 			case v.IsInVain(h):

@@ -56,6 +56,8 @@ type Exchange struct {
 	ForOtherHost bool                // its connection has TLS, with another server name
 	Multiplexed  bool                // its connection has HTTP/2 or HTTP/3, which browsers use for several hosts
 
+	SentAt time.Time // in Replace: when the attempt at the member began
+
 	// In Response. It is valid until the first write of the body, and has its last form by then, but
 	// for Jetway's session cookie.
 	Response *http1.Response
