@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+
+	"jetway/internal/outbound"
 )
 
 // A call is a connection of site_link that carries no HTTP, but a message of one load balancer to another.
@@ -26,5 +28,14 @@ func (s *Server) CallSite(ctx context.Context, address string) (net.Conn, error)
 		return nil, err
 	}
 	cfg.ServerName = callName
-	return (&tls.Dialer{Config: cfg}).DialContext(ctx, "tcp", address)
+	socket, err := outbound.Dial(0)(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	conn := tls.Client(socket, cfg)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		socket.Close()
+		return nil, err
+	}
+	return conn, nil
 }

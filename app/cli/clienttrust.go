@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"jetway/app/config"
+	"jetway/internal/outbound"
 	"jetway/internal/pemfile"
 	"jetway/internal/text"
 )
@@ -66,7 +67,7 @@ func (cl *client) setUpAuth(own *config.Admin) error {
 		t.Certificates = []tls.Certificate{*pair}
 	}
 	// No proxies: they cannot reach loopback addresses of this machine.
-	cl.tcp = &http.Transport{Proxy: nil, TLSClientConfig: t}
+	cl.tcp = &http.Transport{Proxy: nil, DialContext: outbound.Dial(clientTimeout), TLSClientConfig: t}
 	cl.http.Transport = cl.tcp
 	return cl.findToken(own.TokenFile)
 }

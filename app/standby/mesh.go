@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/internal/connlimit"
+	"jetway/internal/outbound"
 	"jetway/internal/replica"
 )
 
@@ -346,8 +347,7 @@ func (m *Mesh) keepDialling(ctx context.Context, address string, d *dialTarget) 
 	wait := redialPauseMin
 	for {
 		if !m.isConnected(d) {
-			dialer := net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}
-			c, err := dialer.DialContext(ctx, "tcp", address)
+			c, err := outbound.Dial(dialTimeout)(ctx, "tcp", address)
 			m.noteDial(d, err)
 			if d.isInUse.Store(err == nil); err == nil && m.handleConnection(ctx, c, true, address, nil) {
 				wait = redialPauseMin

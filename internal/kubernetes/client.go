@@ -83,7 +83,7 @@ func (c *Connector) Connect(ctx context.Context) (*Client, error) {
 	}
 	client.transport = &http.Transport{
 		Proxy: http.ProxyFromEnvironment, OnProxyConnectResponse: outbound.CheckTunnel,
-		DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, TLSClientConfig: t,
+		DialContext: outbound.Dial(connectTimeout), TLSClientConfig: t,
 		TLSHandshakeTimeout: connectTimeout, ResponseHeaderTimeout: headerTimeout, IdleConnTimeout: idleTimeout,
 		ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout},
 	}

@@ -1,6 +1,7 @@
 package outbound
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"slices"
@@ -14,7 +15,7 @@ const (
 	nextAddressAfter = 100 * time.Millisecond
 )
 
-// Dial returns a DialContext whose timeout begins when the name is resolved. It takes the first address that responds.
+// Dial returns a DialContext whose timeout begins when the name is resolved; 0: there is none. It takes the first address that responds.
 // net.Dialer tries one after the other, so a machine that is off would use up the time of each request.
 func Dial(timeout time.Duration) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -24,7 +25,7 @@ func Dial(timeout time.Duration) func(ctx context.Context, network, address stri
 		}
 		looking, cancel := context.WithTimeout(ctx, lookupTimeout)
 		defer cancel()
-		ips, err := net.DefaultResolver.LookupIPAddr(looking, host)
+		ips, err := net.DefaultResolver.LookupIPAddr(looking, cmp.Or(host, "localhost"))
 		if err != nil {
 			return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 		}

@@ -1,4 +1,4 @@
-// Package outbound has what is common to the requests that Jetway sends to services of the operator.
+// Package outbound has what is common to the connections and requests that Jetway makes for itself, such as those to services of the operator.
 package outbound
 
 import (

@@ -90,7 +90,7 @@ func newAuthService(s *ForwardAuth, env *Env) (*authService, error) {
 		}
 	}
 	address := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
-	a.client = a.newClient(a.timeout, secure, func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "tcp", address) })
+	a.client = a.newClient(a.timeout, secure, func(ctx context.Context) (net.Conn, error) { return outbound.Dial(a.timeout)(ctx, "tcp", address) })
 	return a, nil
 }
 
