@@ -49,7 +49,7 @@ func keysFileOf(file string) (*config.Tenants, error) {
 	case cfg.Tenants.Directory.KeysFile != "":
 		return &cfg.Tenants, requireFilesInUse(file, cfg, cfg.Tenants.Directory.KeysFile)
 	case cfg.Tenants.Directory.SQL != nil || cfg.Tenants.Directory.HTTP != nil:
-		return nil, fmt.Errorf("%s has no keys file; store the SHA-256 of each key in your directory, or set tenants.directory.keys_file", file)
+		return nil, fmt.Errorf("%s has no keys file; store the SHA-256 of each key in your directory, or set tenants.directory.keys_file in place of keys_query or keys_url", file)
 	}
 	return nil, fmt.Errorf("%s uses no API keys; expected a tenants file, and identify: [{api_key: {header: X-Api-Key}}]", file)
 }

@@ -36,7 +36,7 @@ func (k *orderKeeper) RequireMissing(ctx context.Context, name string) error {
 		case err != nil:
 			return refuse(http.StatusServiceUnavailable, "nothing is deleted, because the directory may still have tenant %s: %v", name, err)
 		case has:
-			return refuse(http.StatusConflict, "the directory still has tenant %s, and Jetway only reads it; delete the tenant there, with its keys and hosts, and then repeat this", name)
+			return refuse(http.StatusConflict, "the directory still has tenant %s, and Jetway only reads it; delete the tenant there, with its keys and hosts, and then repeat this, unless the name has a new tenant by now", name)
 		}
 		u.cache.Drop(name, 0)
 		return nil

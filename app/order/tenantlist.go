@@ -66,12 +66,12 @@ func (s *Standing) Obstacles(name string) (lines []string) {
 	name = word(name)
 	switch {
 	case s.Current == Disabled:
-		lines = append(lines, `the directory has disabled the tenant; enable it there, as "jetway tenants set `+name+` --active" does`)
+		lines = append(lines, `the directory has disabled the tenant; enable it there, as "jetway tenants set `+name+` --active" does in a file or the store`)
 	case s.From == "operator":
 		lines = append(lines, fmt.Sprintf(`the tenant is still %s by an order; "jetway tenants state %s active" ends that`, strings.Replace(s.Current, "maintenance", "in maintenance", 1), name))
 	}
 	if s.ofDirectory != tenant.Active {
-		lines = append(lines, fmt.Sprintf(`the directory says %s, which is stricter and so counts; change it there, as "jetway tenants set %s --state active" does`, s.ofDirectory, name))
+		lines = append(lines, fmt.Sprintf(`the directory says %s, which is stricter and so counts; change it there, as "jetway tenants set %s --state active" does in a file or the store`, s.ofDirectory, name))
 	}
 	if s.Paused {
 		lines = append(lines, `the tenant is paused; "jetway tenants resume `+name+`" ends that`)

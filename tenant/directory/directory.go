@@ -62,7 +62,7 @@ type SQL struct {
 	CertFile string `key:"cert_file" is:"file"`
 	// for mysql: PEM, its private key
 	KeyFile string `key:"key_file" is:"file" check:"any"`
-	// returns id, and optionally active and plan, for the name in place of its single `?`; empty: UM_ID of UM_TENANT by
+	// returns id, and optionally active and plan, for the name in lower case in place of its single `?`; empty: UM_ID of UM_TENANT by
 	// UM_DOMAIN_NAME; compare a column of UUIDs as text, or other spellings find it too; the id `042` is 42
 	Query string `key:"query"` // with "?" for any driver
 	// returns the name of a tenant and a TARGET/PATH for one of its own hosts, in place of the single `?`, see
