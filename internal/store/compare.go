@@ -28,13 +28,6 @@ func (s *shardSums) count(e *entry, sign int64) {
 // scope says which kinds one walk through the shards compares.
 type scope struct{ far, last bool }
 
-// A step of a comparison has so many bytes of records that they add about stepTime to its call. On a narrow link, larger ones
-// would hold up all other calls, or never arrive in time.
-const (
-	stepSizeMin, stepSizeMax = 32 << 10, 2 * batchSize
-	stepTime                 = 500 * time.Millisecond
-)
-
 // comparison is the state of compare.
 type comparison struct {
 	store *Store
@@ -43,16 +36,15 @@ type comparison struct {
 	at    cursor
 	// sumOfLast is ours at the beginning. What comes later, as from a third one, is passed on as changes, and so keeps its order.
 	sumOfLast  uint64
-	lacking    []byte        // records for the next call
-	given, got part          // the next ones; their Copy is 0 if the kinds with GoesLast are the same
-	size       int           // of the next step
-	quickest   time.Duration // of its calls
+	lacking    []byte // records for the next call
+	given, got part   // the next ones; their Copy is 0 if the kinds with GoesLast are the same
+	pace       pace
 }
 
 // compare takes the records of all shards that differ, and gives those that the other side lacks.
 func (s *Store) compare(ctx context.Context, with Contact, l *link) (cursor, error) {
 	far := with.Path == Site
-	c := &comparison{store: s, with: with, link: l, at: cursor{sent: s.newest()}, sumOfLast: s.sumOfLast(far), size: 2 * stepSizeMin, quickest: callTimeout}
+	c := &comparison{store: s, with: with, link: l, at: cursor{sent: s.newest()}, sumOfLast: s.sumOfLast(far), pace: newPace(2 * paceSizeMin)}
 	err := c.walk(ctx, scope{far, false})
 	if err == nil && c.got.Copy != 0 {
 		err = c.walk(ctx, scope{far, true})
@@ -79,7 +71,7 @@ func (c *comparison) walk(ctx context.Context, p scope) error {
 // step makes one call for up to count shards, and returns how many it has compared.
 func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, error) {
 	s := c.store
-	m := &message{First: first, Count: count, Last: p.last, Size: c.size, Part: c.given.next(), records: append(s.first(p.far), c.lacking...)}
+	m := &message{First: first, Count: count, Last: p.last, Size: c.pace.size, Part: c.given.next(), records: append(s.first(p.far), c.lacking...)}
 	if m.Sums, m.Most = s.checksums(p, m.Size); c.at.run == 0 && s.Waiting() {
 		m.Most = 1 // requests wait for a copy only after its first reply, so that one must be quick
 	}
@@ -91,7 +83,7 @@ func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, 
 	if err != nil {
 		return 0, err
 	}
-	c.adaptSize(time.Since(began), max(len(m.records), len(reply.records)))
+	c.pace.note(time.Since(began), m, reply)
 	switch {
 	case c.at.run == 0:
 		if c.at.run, c.at.got = reply.Run, reply.Newest; reply.SumOfLast != c.sumOfLast {
@@ -102,32 +94,35 @@ func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, 
 		return 0, errors.New("it has restarted")
 	}
 	sums, err := s.mergePart(c.got.next(), reply.records, sentBy(reply, c.with.Path))
-	slices.Sort(sums)
-	c.lacking = s.appendShards(nil, reply.Shards, p, sums)
+	done := c.takeLacking(m, reply, p, sums)
 	if len(reply.records) >= batchSize {
 		s.Save() // Run reports an error
 	}
-	return reply.Count, err
+	return done, err
 }
 
-// adaptSize follows a call that has carried so many bytes in one direction.
-func (c *comparison) adaptSize(took time.Duration, carried int) {
-	switch c.quickest = min(c.quickest, took); {
-	case took-c.quickest > stepTime:
-		c.size = max(c.size/2, stepSizeMin)
-	case took-c.quickest < stepTime/2 && carried > c.size/4:
-		c.size = min(2*c.size, stepSizeMax)
+// takeLacking encodes what the other side lacks in the shards of a reply, as far as it fits the next call, and returns how
+// many shards are done then. sums are those of the records in the reply.
+func (c *comparison) takeLacking(m, reply *message, p scope, sums []uint64) (done int) {
+	slices.Sort(sums)
+	n := 0
+	for size := 0; n < len(reply.Shards) && size < c.pace.size; n++ {
+		size += c.store.sizeOfShard(reply.Shards[n], p, sums)
 	}
+	if c.lacking = c.store.appendShards(nil, reply.Shards[:n], p, sums); n < len(reply.Shards) {
+		return (reply.Shards[n] - m.First + shardCount) % shardCount
+	}
+	return reply.Count
 }
 
 func (s *Store) answerComparison(m, reply *message, far bool) {
 	reply.Newest, reply.SumOfLast = s.newest(), s.sumOfLast(far)
 	p := scope{far, m.Last}
-	sums, most := s.checksums(p, cmp.Or(m.Size, stepSizeMax))
-	for len(m.Sums) == len(sums) && reply.Count < min(m.Count, shardCount) && len(reply.Shards) < min(most, m.Most) {
+	sums, _ := s.checksums(p, 0)
+	for size := 0; len(m.Sums) == len(sums) && reply.Count < min(m.Count, shardCount) && len(reply.Shards) < m.Most && size < m.sizeOfReply(); {
 		shard := int(uint(m.First+reply.Count) % shardCount)
 		if reply.Count++; string(sums[8*shard:][:8]) != string(m.Sums[8*shard:][:8]) {
-			reply.Shards = append(reply.Shards, shard)
+			reply.Shards, size = append(reply.Shards, shard), size+s.sizeOfShard(shard, p, nil)
 		}
 	}
 	reply.records = s.appendShards(s.first(far), reply.Shards, p, nil)
@@ -138,7 +133,7 @@ func (s *Store) answerComparison(m, reply *message, far bool) {
 
 // appendLate adds the first changes since a copy began. Its later shards have some of them, which can depend on those that it has missed.
 func (s *Store) appendLate(records []byte, after, run uint64, far bool) []byte {
-	late, _, _ := s.changesAfter(after, run, far) // all follow as changes in any case
+	late, _, _ := s.changesAfter(after, run, far, batchSize) // all follow as changes in any case
 	return append(records, late...)
 }
 
@@ -163,7 +158,7 @@ func (s *Store) sumOfLast(far bool) uint64 {
 	return s.sums[number(far)][1].ofAll
 }
 
-// checksums encodes those of all shards, and returns how many shards have size bytes.
+// checksums encodes those of all shards, and returns how many shards have size bytes on average.
 func (s *Store) checksums(p scope, size int) (sums []byte, most int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -171,11 +166,22 @@ func (s *Store) checksums(p scope, size int) (sums []byte, most int) {
 	for _, sum := range &of.ofShard {
 		sums = binary.LittleEndian.AppendUint64(sums, sum)
 	}
-	return sums, int(min(max(int64(min(size, stepSizeMax))*shardCount/(of.size+1), 1), shardCount))
+	return sums, int(min(max(int64(size)*shardCount/(of.size+1), 1), shardCount))
 }
 
 // appendShards encodes the records of shards, except those with these sorted checksums.
 func (s *Store) appendShards(records []byte, shards []int, p scope, except []uint64) []byte {
+	s.eachOfShards(shards, p, except, func(e *entry) { records = e.appendTo(records) })
+	return records
+}
+
+// sizeOfShard returns about how many bytes appendShards adds for one.
+func (s *Store) sizeOfShard(shard int, p scope, except []uint64) (size int) {
+	s.eachOfShards([]int{shard}, p, except, func(e *entry) { size += int(e.size()) })
+	return size
+}
+
+func (s *Store) eachOfShards(shards []int, p scope, except []uint64, visit func(*entry)) {
 	for _, t := range s.allTables() {
 		for _, shard := range shards {
 			if !t.travels(p.far) || t.GoesLast != p.last || shard < 0 || shard >= shardCount {
@@ -183,11 +189,10 @@ func (s *Store) appendShards(records []byte, shards []int, p scope, except []uin
 			}
 			t.byKey.each(shard, func(e *entry) bool {
 				if _, has := slices.BinarySearch(except, e.sum); !has {
-					records = e.appendTo(records)
+					visit(e)
 				}
 				return true
 			})
 		}
 	}
-	return records
 }

@@ -47,21 +47,27 @@ func TestTenantsComeLast(t *testing.T) {
 	}
 }
 
-// TestCopyOverNarrowLink: at 50 KB per second, a message of the largest size would outlast its call.
+// TestCopyOverNarrowLink: at 40 KB per second, a message of the largest size would outlast its call.
 func TestCopyOverNarrowLink(t *testing.T) {
-	scene(t, false, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
-		const count = 600
-		w.Isolate(b)
-		w.Upgrade(b.Process) // so that they must compare
-		for i := range count {
-			of(a.Process).orders.Take(store.Here, store.Record{Key: fmt.Sprint(i), Version: store.Version{Number: 1}, Value: strings.Repeat("x", 4<<10)})
-		}
-		w.Narrowness.Store(int64(20 * time.Microsecond))
-		w.Heal()
-		if time.Sleep(2 * time.Minute); of(b.Process).orders.Len() != count {
-			t.Errorf("%d of %d orders have arrived", of(b.Process).orders.Len(), count)
-		}
-	})
+	f := func(count, size int, compares bool) {
+		t.Helper()
+		scene(t, false, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+			if w.Isolate(b); compares {
+				w.Upgrade(b.Process)
+			}
+			for i := range count {
+				of(a.Process).orders.Take(store.Here, store.Record{Key: fmt.Sprint(i), Version: store.Version{Number: 1}, Value: strings.Repeat("x", size)})
+			}
+			w.Narrowness.Store(int64(25 * time.Microsecond))
+			w.Heal()
+			if time.Sleep(3 * time.Minute); of(b.Process).orders.Len() != count {
+				t.Errorf("%d of %d orders have arrived; it compares: %t", of(b.Process).orders.Len(), count, compares)
+			}
+		})
+	}
+	f(600, 4<<10, true)
+	f(600, 4<<10, false)
+	f(30, 80<<10, true) // most shards are empty
 }
 
 // TestBrokenCopyChangesNothing: both sides have changed a few tenants and their orders in a partition.

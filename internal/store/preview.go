@@ -14,9 +14,9 @@ import (
 // for these ahead of the copy. It takes none of them, because half a copy is a state that nobody has ordered.
 
 // ErrBehind means that a copy has kept AwaitCopyOf waiting for too long.
-var ErrBehind = errors.New("a peer has changed this tenant, and this load balancer is still copying that; use the peer, or")
+var ErrBehind = errors.New("another load balancer has changed this tenant, and this one is still copying that; use the other one, or")
 
-// AwaitCopyOf returns when no unfinished copy from a peer would change the records with these keys. A silent peer does not count.
+// AwaitCopyOf returns when no unfinished copy would change the records with these keys. A source that is silent for holdPatience does not count.
 func (t *Table) AwaitCopyOf(ctx context.Context, keys []string) error {
 	coming := t.store.preview(ctx, t, keys)
 	isNews := func(r Record) bool {
@@ -31,15 +31,15 @@ func (t *Table) AwaitCopyOf(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// preview returns what those peers have for some keys with whom this process has yet to compare all records.
+// preview returns what the sources of unfinished copies have for some keys.
 func (s *Store) preview(ctx context.Context, t *Table, keys []string) []Record {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, holdPatience)
 	defer cancel()
 	contacts := s.ownContacts()
 	parts := make([][]Record, len(contacts))
 	var all sync.WaitGroup
 	for i, c := range contacts {
-		if c.Path != Peer || c.IsSelf || c.Problem != "" || len(keys) == 0 || s.hasCompared(c) {
+		if len(keys) == 0 || !s.isComparing(c) {
 			continue
 		}
 		all.Go(func() {
@@ -52,11 +52,12 @@ func (s *Store) preview(ctx context.Context, t *Table, keys []string) []Record {
 	return slices.Concat(parts...)
 }
 
-func (s *Store) hasCompared(c Contact) bool {
+// isComparing reports whether a load balancer is there, and a comparison with it has not ended. Only replies show that of another site.
+func (s *Store) isComparing(c Contact) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.linkLocked(c)
-	return l.run != 0 || l.isEarlier
+	return l.run == 0 && !l.isEarlier && !c.IsSelf && c.Problem == "" && (c.Path == Peer || c.Path == Site && time.Since(l.repliedAt) < 2*askTimeout)
 }
 
 // wanted names the records of a preview. Its texts must be UTF-8.
@@ -65,11 +66,11 @@ type wanted struct {
 	Keys []string
 }
 
-func (s *Store) answerPreview(w *wanted) (records []byte) {
+func (s *Store) answerPreview(w *wanted, far bool) (records []byte) {
 	s.mu.Lock()
 	t := s.tables[w.Kind]
 	s.mu.Unlock()
-	for i := 0; t != nil && i < len(w.Keys) && len(records) < batchSize; i++ {
+	for i := 0; t != nil && t.travels(far) && i < len(w.Keys) && len(records) < batchSize; i++ {
 		if e := t.find(w.Keys[i]); e != nil {
 			records = e.appendTo(records)
 		}

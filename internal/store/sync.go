@@ -60,6 +60,7 @@ type message struct {
 	Lacks      bool `json:",omitempty"` // it has not joined, and has not reached all whom it knows
 
 	Unreached []unreached `json:",omitempty"` // only in a reply
+	Size      int         `json:",omitempty"` // only in a call, see sizeOfReply
 
 	// A call for changes names a run, and has its changes up to Change. The reply has those up to its own Change.
 	To     uint64 `json:",omitempty"`
@@ -74,7 +75,6 @@ type message struct {
 	Shards             []int  `json:",omitempty"`
 	Last               bool   `json:",omitempty"` // it is about the kinds with GoesLast, or else about the others
 	SumOfLast          uint64 `json:",omitempty"` // of all records of the former; only in a reply
-	Size               int    `json:",omitempty"` // about how many bytes of records the reply may have; 0: stepSizeMax
 	Part               part   `json:",omitzero"`
 
 	Preview *wanted `json:",omitempty"` // see AwaitCopyOf
@@ -131,15 +131,15 @@ func (l *changeLog) add(e *entry, from uint64) {
 	l.newest++
 }
 
-// changesAfter encodes a batch of changes for a run. ok is false if they are forgotten.
-func (s *Store) changesAfter(after, run uint64, far bool) (records []byte, upTo uint64, ok bool) {
+// changesAfter encodes about size bytes of changes for a run. ok is false if they are forgotten.
+func (s *Store) changesAfter(after, run uint64, far bool, size int) (records []byte, upTo uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := &s.changes
 	if after > l.newest || l.newest-after > uint64(len(l.last)) {
 		return nil, 0, false
 	}
-	for upTo = after; upTo < l.newest && len(records) < batchSize; upTo++ {
+	for upTo = after; upTo < l.newest && len(records) < size; upTo++ {
 		if c := l.last[len(l.last)-int(l.newest-upTo)]; c.from != run && c.table.travels(far) {
 			records = c.appendTo(records)
 		}
@@ -157,6 +157,7 @@ func (s *Store) newest() uint64 {
 type link struct {
 	comparing chan struct{} // has an element during a comparison
 	cursor
+	pace       pace // of its changes
 	node, name string
 	isSelf     bool
 	isJoined   bool // it has said so in its last reply, and no call has failed since
@@ -183,7 +184,7 @@ func (s *Store) linkTo(c Contact) *link {
 func (s *Store) linkLocked(c Contact) *link {
 	l := s.links[c.Way]
 	if l == nil {
-		l = &link{comparing: make(chan struct{}, 1)}
+		l = &link{comparing: make(chan struct{}, 1), pace: newPace(batchSize)}
 		s.links[c.Way] = l
 	}
 	return l
@@ -305,14 +306,16 @@ func (s *Store) exchange(ctx context.Context, c Contact, l *link, q Question, re
 		if err != nil {
 			return nil, err
 		}
-		m := &message{To: at.run, Change: at.got}
-		records, sent, ok := s.changesAfter(at.sent, at.run, c.Path == Site)
+		s.mu.Lock()
+		m := &message{To: at.run, Change: at.got, Size: min(l.pace.size, batchSize)}
+		s.mu.Unlock()
+		records, sent, ok := s.changesAfter(at.sent, at.run, c.Path == Site, m.Size)
 		var reply *message
 		if ok {
 			if m.records = records; answers == nil && sent >= ours {
 				m.Question, m.Relay = &q, relay
 			}
-			if reply, err = s.call(ctx, c, l, m); err == nil {
+			if reply, err = s.callAtPace(ctx, c, l, m); err == nil {
 				_, err = s.mergeEncoded(reply.records, sentBy(reply, c.Path))
 			}
 			if err != nil {
@@ -334,6 +337,16 @@ func (s *Store) exchange(ctx context.Context, c Contact, l *link, q Question, re
 		}
 	}
 	return nil, errors.New("it did not answer in time")
+}
+
+// callAtPace is call for changes.
+func (s *Store) callAtPace(ctx context.Context, c Contact, l *link, m *message) (*message, error) {
+	began := time.Now()
+	reply, err := s.call(ctx, c, l, m)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l.pace.note(time.Since(began), m, reply)
+	return reply, err
 }
 
 // moveCursor notes progress, or forgets a cursor that is of no use. Calls can overlap.
@@ -387,8 +400,8 @@ func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, e
 	if from == Peer { // it gets our list, and can reach some of them that we cannot
 		reply.Lacks = reply.Lacks && s.lacksContact()
 	}
-	if m.Preview != nil && from == Peer {
-		reply.records = s.answerPreview(m.Preview)
+	if m.Preview != nil {
+		reply.records = s.answerPreview(m.Preview, far)
 	}
 	if m.Node == s.node && far || m.Sums == nil && m.To != s.run {
 		return reply.encode(), nil
@@ -405,7 +418,7 @@ func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, e
 	}
 	var ok bool
 	reply.Newest = s.newest()
-	reply.records, reply.Change, ok = s.changesAfter(m.Change, m.Run, far)
+	reply.records, reply.Change, ok = s.changesAfter(m.Change, m.Run, far, m.sizeOfReply())
 	reply.Gap = !ok
 	return reply.encode(), nil
 }
