@@ -57,7 +57,7 @@ type KeepalivedNotifyRequest struct {
 // standbyRoutes lists the endpoints for peers and the virtual address.
 func (s *Server) standbyRoutes() []route {
 	return []route{
-		{method: "GET", path: "/api/v1/health", public: true, forAnyToken: true, summary: "whether this load balancer may hold the virtual address; 503 if not", handle: s.health, response: Health{}},
+		{method: "GET", path: "/api/v1/health", public: true, summary: "whether this load balancer may hold the virtual address; 503 if not", handle: s.health, response: Health{}},
 		{method: "GET", path: "/api/v1/peers", public: true, summary: "the other load balancers", handle: s.peers, response: PeerList{}},
 		{method: "POST", path: "/api/v1/standby/notify", summary: "receive the state of the virtual address from keepalived", handle: s.handleKeepalivedState, body: KeepalivedNotifyRequest{}, response: Health{}},
 		{method: "POST", path: "/api/v1/standby/handover", summary: "hand the virtual address over to a peer", handle: s.handover, body: standby.HandoverRequest{}, response: standby.HandoverResult{}},
