@@ -367,7 +367,7 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), LongRequestTimeout-time.Minute)
 	defer cancel()
 	if q.Tenant != nil {
-		if err := s.deps.Orders.RefreshIfChangedHands(ctx, *q.Tenant); err != nil {
+		if err := s.deps.Orders.CatchUpOnNames(ctx, *q.Tenant); err != nil {
 			respondRefusal(w, err)
 			return
 		}

@@ -22,14 +22,16 @@ import (
 const ballast = "ballast"
 
 // cutOffPair starts two peers that have the tenant acme with the ID 1, and separates them.
-func cutOffPair(t *testing.T) (w *storetest.World, a, b *Call) {
+func cutOffPair(t *testing.T) (w *storetest.World, a, b *Call) { return cutOffSites(t, "", "") }
+
+func cutOffSites(t *testing.T, ofA, ofB string) (w *storetest.World, a, b *Call) {
 	w = storetest.New(t, 1, func(p *storetest.Process) {
 		e := storedTenantsIn(t, p.Store)
 		e.Add(tokens(), blocks(), Kind{Records: func(*Env) store.Kind { return store.Kind{Name: ballast} }})
 		p.Store.Handle(orders.Topic, func(context.Context, []byte) ([]byte, error) { return []byte("{}"), nil })
 		p.Value = &Call{Context: p.Ctx, Env: e}
 	})
-	first, second := w.Add("a", "", "a", "b"), w.Add("b", "", "a", "b")
+	first, second := w.Add("a", ofA, "a", "b"), w.Add("b", ofB, "a", "b")
 	a, b = w.Start(first).Value.(*Call), w.Start(second).Value.(*Call)
 	time.Sleep(2 * time.Second)
 	mustRun(t, a, "POST /tenants", "name=acme id=1")
@@ -93,6 +95,35 @@ func TestOrderAtPeerThatIsBehind(t *testing.T) {
 	}
 }
 
+// TestNameBehindBacklog: no process is new, so the rename comes as a change, after many others.
+func TestNameBehindBacklog(t *testing.T) {
+	for _, sites := range [][2]string{{"", ""}, {"eu", "us"}} {
+		for _, after := range []time.Duration{4 * time.Second, 15 * time.Second, 27 * time.Second} {
+			synctest.Test(t, func(t *testing.T) {
+				w, a, b := cutOffSites(t, sites[0], sites[1])
+				addBallast(a)
+				mustRun(t, a, renameRoute, "tenant=acme name=bolt")
+				mustRun(t, a, "POST /tenants", "name=acme id=2")
+				w.Narrowness.Store(int64(20 * time.Microsecond))
+				w.Heal()
+				time.Sleep(after)
+				if err := b.CatchUpOnNames(b, "acme"); err == nil && b.Stored.Named("acme").ID != 2 {
+					t.Errorf("sites %q: after %v, an order or a bill would be for the former tenant", sites, after)
+				}
+				if err := b.CatchUpOnNames(b, "other"); err != nil {
+					t.Errorf("sites %q: a name without a change waits: %v", sites, err)
+				}
+			})
+		}
+	}
+}
+
+func addBallast(c *Call) {
+	for i := range 400 {
+		c.Table(ballast).Take(store.Here, store.Record{Key: strconv.Itoa(i), Version: store.Version{Number: 1}, Value: strings.Repeat("x", 4<<10)})
+	}
+}
+
 // nameChangesHands is cutOffPair, after which acme gets the ID 2 at a. That then has a new process, so the peers must compare all records.
 func nameChangesHands(t *testing.T) (w *storetest.World, a, b *Call) {
 	w, a, b = cutOffPair(t)
@@ -103,9 +134,7 @@ func nameChangesHands(t *testing.T) (w *storetest.World, a, b *Call) {
 
 // beginSlowCopy lets the peers meet for a copy of about half a minute. Both have changes, and those of b are the later ones.
 func beginSlowCopy(t *testing.T, w *storetest.World, a, b *Call) {
-	for i := range 400 {
-		a.Table(ballast).Take(store.Here, store.Record{Key: strconv.Itoa(i), Version: store.Version{Number: 1}, Value: strings.Repeat("x", 4<<10)})
-	}
+	addBallast(a)
 	mustRun(t, b, "POST /tenants", "name=late id=3")
 	w.Narrowness.Store(int64(20 * time.Microsecond))
 	w.Heal()

@@ -260,12 +260,8 @@ func (op *Op) catchUpOnNames(c *Call) error {
 	}
 	switch {
 	case op.Method == http.MethodGet || len(names) == 0:
-	case c.usesStore():
-		if err := c.Stored.CatchUp(c, names); err != nil {
-			return Busy(err.Error())
-		}
-	case !op.keepsCachedTenant:
-		return c.RefreshIfChangedHands(c, names...)
+	case c.usesStore() || !op.keepsCachedTenant:
+		return c.CatchUpOnNames(c, names...)
 	}
 	return nil
 }

@@ -19,9 +19,20 @@ import (
 // askForNamesMax is how long an order with many names asks the directory. For the rest of them, the cache counts.
 const askForNamesMax = 5 * time.Second
 
-// RefreshIfChangedHands refreshes, on all load balancers, those names that a database or service has given to other tenants.
-// Otherwise an order, a token or a bill would be for the former one. While the directory fails, the cache counts.
-func (e *Env) RefreshIfChangedHands(ctx context.Context, names ...string) error {
+// CatchUpOnNames learns whether names have other tenants by now. Otherwise an order, a token or a bill would be for the former one.
+func (e *Env) CatchUpOnNames(ctx context.Context, names ...string) error {
+	if !e.usesStore() {
+		return e.refreshIfChangedHands(ctx, names)
+	}
+	if err := e.Stored.CatchUp(ctx, names); err != nil {
+		return Busy(err.Error())
+	}
+	return nil
+}
+
+// refreshIfChangedHands refreshes, on all load balancers, those names that a database or service has given to other tenants.
+// While the directory fails, the cache counts.
+func (e *Env) refreshIfChangedHands(ctx context.Context, names []string) error {
 	began := time.Now()
 	for _, name := range names {
 		if ctx.Err() != nil || time.Since(began) > askForNamesMax {

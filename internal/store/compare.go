@@ -44,7 +44,7 @@ type comparison struct {
 // compare takes the records of all shards that differ, and gives those that the other side lacks.
 func (s *Store) compare(ctx context.Context, with Contact, l *link) (cursor, error) {
 	far := with.Path == Site
-	c := &comparison{store: s, with: with, link: l, at: cursor{sent: s.newest()}, sumOfLast: s.sumOfLast(far), pace: newPace(2 * paceSizeMin)}
+	c := &comparison{store: s, with: with, link: l, at: cursor{sent: s.newest()}, sumOfLast: s.sumOfLast(far), pace: newPace()}
 	err := c.walk(ctx, scope{far, false})
 	if err == nil && c.got.Copy != 0 {
 		err = c.walk(ctx, scope{far, true})
@@ -93,6 +93,7 @@ func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, 
 	case c.at.run != reply.Run:
 		return 0, errors.New("it has restarted")
 	}
+	c.at.newest = reply.Newest
 	sums, err := s.mergePart(c.got.next(), reply.records, sentBy(reply, c.with.Path))
 	done := c.takeLacking(m, reply, p, sums)
 	if len(reply.records) >= batchSize {

@@ -15,14 +15,13 @@ type pace struct {
 	quickest time.Duration // of the calls so far
 }
 
-func newPace(size int) pace { return pace{size, callTimeout} }
+// newPace begins small, because only a reply shows that more is to come.
+func newPace() pace { return pace{2 * paceSizeMin, callTimeout} }
 
 // note follows a call. reply is nil if it has failed.
 func (p *pace) note(took time.Duration, m, reply *message) {
 	if reply == nil {
-		if took > 2*askTimeout { // otherwise an order has not waited for it
-			p.size = paceSizeMin
-		}
+		p.size = paceSizeMin
 		return
 	}
 	switch p.quickest = min(p.quickest, took); {

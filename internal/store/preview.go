@@ -10,8 +10,8 @@ import (
 	"jetway/internal/loop"
 )
 
-// A copy can take longer than an order waits for a silent peer. An order whose meaning depends on a few records therefore asks
-// for these ahead of the copy. It takes none of them, because half a copy is a state that nobody has ordered.
+// A copy, or a backlog of changes, can take longer than an order waits for a silent peer. An order whose meaning depends on a few
+// records therefore asks for these ahead of the copy. It takes none of them, because half a copy is a state that nobody has ordered.
 
 // ErrBehind means that a copy has kept AwaitCopyOf waiting for too long.
 var ErrBehind = errors.New("another load balancer has changed this tenant, and this one is still copying that; use the other one, or")
@@ -39,7 +39,7 @@ func (s *Store) preview(ctx context.Context, t *Table, keys []string) []Record {
 	parts := make([][]Record, len(contacts))
 	var all sync.WaitGroup
 	for i, c := range contacts {
-		if len(keys) == 0 || !s.isComparing(c) {
+		if len(keys) == 0 || !s.isCopying(c) {
 			continue
 		}
 		all.Go(func() {
@@ -52,12 +52,12 @@ func (s *Store) preview(ctx context.Context, t *Table, keys []string) []Record {
 	return slices.Concat(parts...)
 }
 
-// isComparing reports whether a load balancer is there, and a comparison with it has not ended. Only replies show that of another site.
-func (s *Store) isComparing(c Contact) bool {
+// isCopying reports whether a load balancer is there, and can have records that are yet to come. Only replies show that of another site.
+func (s *Store) isCopying(c Contact) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.linkLocked(c)
-	return l.run == 0 && !l.isEarlier && !c.IsSelf && c.Problem == "" && (c.Path == Peer || c.Path == Site && time.Since(l.repliedAt) < 2*askTimeout)
+	return (l.run == 0 || l.got < l.newest) && !l.isEarlier && !c.IsSelf && c.Problem == "" && (c.Path == Peer || c.Path == Site && time.Since(l.repliedAt) < holdPatience)
 }
 
 // wanted names the records of a preview. Its texts must be UTF-8.

@@ -172,8 +172,8 @@ type link struct {
 	failedAt   time.Time // for the first time in a row
 }
 
-// cursor says up to which change a run has ours, and we have its.
-type cursor struct{ run, sent, got uint64 }
+// cursor says up to which change a run has ours, we have its, and it had any at its last reply.
+type cursor struct{ run, sent, got, newest uint64 }
 
 func (s *Store) linkTo(c Contact) *link {
 	s.mu.Lock()
@@ -184,7 +184,7 @@ func (s *Store) linkTo(c Contact) *link {
 func (s *Store) linkLocked(c Contact) *link {
 	l := s.links[c.Way]
 	if l == nil {
-		l = &link{comparing: make(chan struct{}, 1), pace: newPace(batchSize)}
+		l = &link{comparing: make(chan struct{}, 1), pace: newPace()}
 		s.links[c.Way] = l
 	}
 	return l
@@ -323,7 +323,7 @@ func (s *Store) exchange(ctx context.Context, c Contact, l *link, q Question, re
 			}
 		}
 		if ok = ok && reply.Run == at.run && !reply.Gap; ok {
-			s.moveCursor(l, at, cursor{at.run, sent, reply.Change})
+			s.moveCursor(l, at, cursor{at.run, sent, reply.Change, reply.Newest})
 		} else {
 			s.moveCursor(l, at, cursor{})
 			answers = nil
@@ -345,7 +345,9 @@ func (s *Store) callAtPace(ctx context.Context, c Contact, l *link, m *message) 
 	reply, err := s.call(ctx, c, l, m)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l.pace.note(time.Since(began), m, reply)
+	if reply != nil || ctx.Err() == nil { // otherwise an order has not waited for it
+		l.pace.note(time.Since(began), m, reply)
+	}
 	return reply, err
 }
 
@@ -357,7 +359,7 @@ func (s *Store) moveCursor(l *link, from, to cursor) {
 	case to.run == 0 && l.cursor == from:
 		l.cursor = cursor{}
 	case to.run == l.run:
-		l.sent, l.got = max(l.sent, to.sent), max(l.got, to.got)
+		l.sent, l.got, l.newest = max(l.sent, to.sent), max(l.got, to.got), max(l.newest, to.newest)
 	}
 }
 

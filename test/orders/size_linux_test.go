@@ -107,9 +107,10 @@ func suspendAll(b *testing.B, folder string, n int) float64 {
 	if err := s.Save(); err != nil {
 		b.Fatal(err)
 	}
+	defer runtime.KeepAlive(s) // otherwise it can be freed between the two measurements
 	before := heap()
-	s, _ = open()
-	defer runtime.KeepAlive(s)
+	again, _ := open()
+	defer runtime.KeepAlive(again)
 	return (heap() - before) / float64(n)
 }
 
