@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,13 +41,15 @@ func TestLongSlowHTTP(t *testing.T) {
 		s.static = fmt.Sprintf("    - {id: slow, domain: slow, host: 127.0.0.1, http: %d}\n", port)
 	})
 	keepToCore(t, 0)
-	attack := func(name string, args ...string) {
-		t.Run(name, func(t *testing.T) { besideAttack(t, s, j, append([]string{tool}, args...)) })
+	attack := func(name, path string, args ...string) {
+		at := func(address string) *exec.Cmd {
+			return elsewhere(slices.Concat([]string{tool, "-c", "4000", "-r", "1000", "-l", "30", "-u", "http://" + address + path}, args)...)
+		}
+		t.Run(name, func(t *testing.T) { besideAttack(t, s, j, at(s.addr()), at(harness.Loopback(port))) })
 	}
-	url := "http://" + s.addr() + "/"
-	attack("headers", "-H", "-i", "5", "-x", "24", "-u", url)
-	attack("body", "-B", "-i", "5", "-s", "8192", "-x", "10", "-t", "POST", "-u", url)
-	attack("read", "-X", "-w", "10", "-y", "20", "-n", "5", "-z", "32", "-u", url+"big")
+	attack("headers", "/", "-H", "-i", "5", "-x", "24")
+	attack("body", "/", "-B", "-i", "5", "-s", "8192", "-x", "10", "-t", "POST")
+	attack("read", "/big", "-X", "-w", "10", "-y", "20", "-n", "5", "-z", "32")
 }
 
 // attackedPort names the environment variable with which the test starts itself
@@ -123,35 +126,34 @@ func TestAttacked(t *testing.T) {
 	}
 }
 
-// besideAttack measures a normal client before, during and after an attack.
-func besideAttack(t *testing.T, s *site, j *harness.Jetway, args []string) {
+// besideAttack measures a normal client during an attack, and during the same attack past Jetway. The attacker shares the client's
+// core, and that alone can triple the client's p99, so a quiet machine is nothing to compare with.
+func besideAttack(t *testing.T, s *site, j *harness.Jetway, attack, past *exec.Cmd) {
 	l := harness.StartLoad(t, "", s.addr(), get("/"), 8, 4*time.Millisecond)
-	time.Sleep(10 * time.Second) // measures the normal state
-	before, beginning := l.P99(), l.Done.Load()
-	args = append(args, "-c", "4000", "-r", "1000", "-l", "30")
-	var out bytes.Buffer
-	cmd := elsewhere(args...)
-	cmd.Stdout = &out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
+	measure := func(cmd *exec.Cmd) (ramp, under time.Duration) {
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(6 * time.Second) // until all connections are open, because this needs much CPU time of the attacker
+		ramp = l.P99()
+		sockets, _ := os.ReadFile("/proc/net/sockstat")
+		t.Logf("kernel buffers of all sockets here: %s", strings.Join(strings.Fields(string(sockets)), " "))
+		cmd.Wait() // its output says whether the service was down
+		return ramp, l.P99()
 	}
-	time.Sleep(6 * time.Second) // until all connections are open, because this needs much CPU time of the attacker
-	ramp := l.P99()
-	sockets, _ := os.ReadFile("/proc/net/sockstat")
-	t.Logf("kernel buffers of all sockets here: %s", strings.Join(strings.Fields(string(sockets)), " "))
-	cmd.Wait() // its output says whether the service was down
-	under, done := l.P99(), l.Done.Load()-beginning
+	var out bytes.Buffer
+	attack.Stdout = &out
+	ramp, under := measure(attack)
+	done, rss := l.Done.Load(), j.RSS()
 	page, took := adminGet(harness.Loopback(s.admin), "/metrics")
 	harness.Eventually(t, "the attack is over", func() bool { return metricOf(metrics(s), "jetway_open_connections") == "8" })
-	l.P99()
-	time.Sleep(10 * time.Second) // and normal again
-	after := l.P99()
-	t.Logf("%d requests beside it, %d failed (%v), p99 %v before, %v while connecting, %v under attack, %v after; %s connections, RSS %d MiB, admin %v; %s",
-		done, l.Failed.Load(), l.FirstFailure(), before, ramp, under, after, metricOf(page, "jetway_open_connections"), j.RSS()>>20, took, summary(out.String()))
+	_, normal := measure(past)
+	t.Logf("%d requests beside it, %d failed (%v), p99 %v while connecting, %v under attack, %v with the attack past Jetway; %s connections, RSS %d MiB, admin %v; %s",
+		done, l.Failed.Load(), l.FirstFailure(), ramp, under, normal, metricOf(page, "jetway_open_connections"), rss>>20, took, summary(out.String()))
 	if l.Failed.Load()*1000 > done {
 		t.Errorf("less than 99.9 %% of the requests succeeded")
 	}
-	if normal := max(before, after); under > 2*normal {
+	if under > 2*normal {
 		t.Errorf("p99 %v, want at most twice %v", under, normal)
 	}
 	l.Stop()
