@@ -88,6 +88,27 @@ func TestCompressHeaders(t *testing.T) {
 	p.expect(t, get+html+"\nSend: ETag: \"v1\"", plain, "\nETag: \"v1\"\n", "Content-Length", varies)
 }
 
+func TestCompressDropsLateDigests(t *testing.T) {
+	t.Parallel()
+	p := startFiltered(t, balancer.ClusterConfig{}, func(c net.Conn) {
+		http.ReadRequest(bufio.NewReader(c))
+		io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n2\r\nhi\r\n0\r\n"+
+			"Content-Digest: a\r\nServer-Timing: db\r\nContent-Digest: b\r\nDigest: c\r\n\r\n")
+		c.Close()
+	}, compressAll())
+	for accept, want := range map[string]string{"gzip": "map[Server-Timing:[db]]", "identity": "map[Content-Digest:[a b] Digest:[c] Server-Timing:[db]]"} {
+		c := dial(t, p.address)
+		fmt.Fprintf(c, "GET / HTTP/1.1\r\nHost: a.test\r\nAccept-Encoding: %s\r\n\r\n", accept)
+		response, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if io.Copy(io.Discard, response.Body); fmt.Sprint(response.Trailer) != want {
+			t.Errorf("%s: %v, want %s", accept, response.Trailer, want)
+		}
+	}
+}
+
 // TestCompressStreams: the client has the headers and each piece before the member sends the next one. Encoders are
 // reused, also after a client has left in the middle.
 func TestCompressStreams(t *testing.T) {

@@ -99,7 +99,7 @@ func (a *attempt) forwardResponse() fault {
 				a.countMistake(http1.ChunkMistake, nil)
 			}
 			if body.HasTrailers() && r.filters.HasBody() {
-				r.filters.NoteTrailers()
+				r.filters.NoteTrailers(body)
 			}
 			if f := a.flushFilters(true); f != noFault {
 				return f

@@ -124,13 +124,6 @@ func (r *Runner) LeaveCache() {
 	}
 }
 
-// NoteTrailers says that the body of the member ends with trailers. A stored response would lack them.
-func (r *Runner) NoteTrailers() {
-	if v := r.visit(); v != nil {
-		v.NoteTrailers()
-	}
-}
-
 func (v *cacheVisit) respond() *Reply {
 	v.reply.Status, v.reply.Head, v.reply.Body = v.Response()
 	v.reply.Text = "A response from the cache."

@@ -219,6 +219,21 @@ func (r *Runner) DropBodies() {
 // HasBody reports whether filters must see the body of the response.
 func (r *Runner) HasBody() bool { return len(r.bodies) > 0 }
 
+// NoteTrailers says that the body of the member ends with trailers. A stored response would lack them, and their digests are
+// wrong for a changed body.
+func (r *Runner) NoteTrailers(body *http1.Body) {
+	if v := r.visit(); v != nil {
+		v.NoteTrailers()
+	}
+	for i := 0; r.resized && i < len(digestFields); i++ {
+		for has := true; has; {
+			_, has = body.CutTrailer(digestFields[i])
+		}
+	}
+}
+
+var digestFields = [...]string{"content-digest", "repr-digest", "digest", "content-md5"}
+
 // ReplacesBody reports whether the client gets a page, whatever the body of the response is.
 func (r *Runner) ReplacesBody() (is bool) {
 	if r.HasBody() {
