@@ -2,6 +2,7 @@ package files
 
 import (
 	"maps"
+	"fmt"
 	"os"
 	"slices"
 	"time"
@@ -94,4 +95,10 @@ func statFile(path string) fileState {
 		return fileState{inode: inode(info)}
 	}
 	return fileState{changed: info.ModTime(), touched: statusChanged(path), size: info.Size(), inode: inode(info)}
+}
+
+// Stamp returns a text that changes when a file is written or replaced, even by one with its size and time.
+func Stamp(path string) string {
+	s := statFile(path)
+	return fmt.Sprint(s.changed.UnixNano(), s.touched, s.size, s.inode)
 }

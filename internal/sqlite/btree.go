@@ -147,7 +147,11 @@ func (f *File) text(kind uint64, b []byte) string {
 		}
 		return strconv.FormatInt(n, 10)
 	case kind == 7:
-		return strconv.FormatFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 'g', -1, 64)
+		x := math.Float64frombits(binary.BigEndian.Uint64(b))
+		if math.Abs(x) < 1<<53 && x == math.Trunc(x) { // drivers for JavaScript store whole numbers like this
+			return strconv.FormatInt(int64(x), 10)
+		}
+		return strconv.FormatFloat(x, 'g', -1, 64)
 	case kind <= 9:
 		return strconv.FormatUint(kind-8, 10)
 	case kind%2 == 0 || f.utf16 == nil:

@@ -134,6 +134,10 @@ func readOnce(path string, read func(*File) error) error {
 	if string(h[:len(magic)]) != magic {
 		return errors.New("it is no SQLite database, or it is encrypted")
 	}
+	// With a journal in memory or none, only the lock shows a transaction. Otherwise locking_mode=EXCLUSIVE can hold it for ever.
+	if hasLog := h[18] == 2; !hasLog && !isRegular(beside(path, "-journal")) && isLockedForWriting(f.main) {
+		return errChanging
+	}
 	if f.pageSize = int(binary.BigEndian.Uint16(h[16:])); f.pageSize == 1 {
 		f.pageSize = 1 << 16
 	}

@@ -1,6 +1,8 @@
 package sqlite
 
 import (
+	"bufio"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -161,4 +163,51 @@ func TestChangeDuringRead(t *testing.T) {
 	f("UPDATE t SET n = 2;", 1)
 	f("UPDATE t SET n = 2; PRAGMA wal_checkpoint;", 2)
 	f("PRAGMA wal_checkpoint; UPDATE t SET n = 2;", 2)
+}
+
+// TestWriterInTransaction: its small cache has spilled pages into the file.
+func TestWriterInTransaction(t *testing.T) {
+	const spill = "PRAGMA cache_size=1; BEGIN; UPDATE t SET n = 99; INSERT INTO t (name) VALUES (zeroblob(200000));"
+	f := func(script string, want error) {
+		t.Run(script, func(t *testing.T) {
+			t.Parallel()
+			db := filepath.Join(t.TempDir(), "a.db")
+			committed := sqlite3(t, db, "PRAGMA synchronous=off; CREATE TABLE t (id, name, n, late); INSERT INTO t VALUES (1, 'a', 0, 0); SELECT * FROM t;")
+			c := exec.Command("sqlite3", "-bail", db)
+			in, _ := c.StdinPipe()
+			out, _ := c.StdoutPipe()
+			if err := c.Start(); err != nil {
+				t.Fatal(err)
+			}
+			defer c.Wait()
+			defer in.Close()
+			fmt.Fprintf(in, "PRAGMA synchronous=off; %s\n.system echo ready\n", script)
+			for lines := bufio.NewScanner(out); lines.Scan() && lines.Text() != "ready"; {
+			}
+			if got, err := rows(db); !errors.Is(err, want) || err == nil && !slices.Equal(got, committed) {
+				t.Errorf("%.40q, %v", got, err)
+			}
+		})
+	}
+	for _, mode := range []string{"memory", "off", "delete"} {
+		f("PRAGMA journal_mode="+mode+"; "+spill, errChanging)
+	}
+	f("PRAGMA journal_mode=wal; "+spill, nil)
+	f("PRAGMA locking_mode=exclusive; UPDATE t SET n = 1; UPDATE t SET n = 0;", nil)
+	f("PRAGMA locking_mode=exclusive; PRAGMA journal_mode=wal; UPDATE t SET n = 1; UPDATE t SET n = 0;", nil)
+}
+
+func TestOddDefinitions(t *testing.T) {
+	db := filepath.Join(t.TempDir(), "a.db")
+	sqlite3(t, db, `PRAGMA synchronous=off; CREATE TABLE t (id INTEGER, name TEXT CHECK (name <> 'www' COLLATE NOCASE), PRIMARY KEY ((id)));
+		INSERT INTO t VALUES (7, 'a'); ALTER TABLE t ADD n DEFAULT -1; ALTER TABLE t ADD late DEFAULT +1; INSERT INTO t VALUES (8, 'b', 3000000.0, 0.5);`)
+	if got, err := rows(db); err != nil || strings.Join(got, "") != "7|a|-1|1\n8|b|3000000|0.5\n" {
+		t.Errorf("%q, %v", got, err)
+	}
+	Read(db, func(f *File) error {
+		if table, _ := f.Table("t"); table.IgnoresCase("name") {
+			t.Error("the collation of a check counts for the column")
+		}
+		return nil
+	})
 }

@@ -52,7 +52,22 @@ func (f *File) Table(name string) (t *Table, err error) {
 // IgnoresCase reports whether SQLite compares the texts of a column without case.
 func (t *Table) IgnoresCase(name string) bool {
 	i := t.find(name)
-	return i >= 0 && after(t.columns[i].words, "COLLATE") == "NOCASE"
+	return i >= 0 && after(outsideParentheses(t.columns[i].words), "COLLATE") == "NOCASE"
+}
+
+func outsideParentheses(words []string) (outside []string) {
+	depth := 0
+	for _, word := range words {
+		switch {
+		case word == "(":
+			depth++
+		case word == ")":
+			depth--
+		case depth == 0:
+			outside = append(outside, word)
+		}
+	}
+	return outside
 }
 
 func (t *Table) find(name string) int {
@@ -95,7 +110,7 @@ func parseColumns(sql string) (columns []column) {
 		case len(words) == 0:
 		case slices.Contains([]string{"CONSTRAINT", "PRIMARY", "UNIQUE", "CHECK", "FOREIGN"}, words[0]):
 			for i := slices.Index(words, "PRIMARY") + 3; isPrimary && i < len(words) && words[i-1] != ")"; i++ {
-				if words[i-1] == "(" || words[i-1] == "," {
+				if words[i] != "(" && (words[i-1] == "(" || words[i-1] == ",") {
 					key = append(key, unquote(words[i]))
 				}
 			}
@@ -153,7 +168,9 @@ func splitStatement(sql string) (parts [][]string, end []string) {
 // after returns the word that follows another one, without parentheses and quotes; empty: there is none.
 func after(words []string, word string) string {
 	for i := slices.Index(words, word) + 1; i > 0 && i < len(words); i++ {
-		if words[i] != "(" {
+		if words[i] == "-" && i+1 < len(words) {
+			return "-" + words[i+1]
+		} else if words[i] != "(" && words[i] != "+" {
 			return unquote(words[i])
 		}
 	}

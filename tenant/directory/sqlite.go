@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"net/url"
 	"regexp"
+	"strconv"
 	"strings"
 
+	"jetway/internal/files"
 	"jetway/internal/problem"
 	"jetway/internal/sqlite"
 	"jetway/tenant"
@@ -90,7 +92,7 @@ func (s *sqliteSource) Lookup(ctx context.Context, name string) (tenant.Entry, e
 	case <-ctx.Done():
 		return tenant.Entry{}, ctx.Err()
 	}
-	if stamp := sqlite.Stamp(s.path); s.rows == nil || stamp != s.stamp {
+	if stamp := sqlite.Stamp(s.path) + files.Stamp(s.path); s.rows == nil || stamp != s.stamp {
 		if err := sqlite.Read(s.path, s.read); err != nil {
 			s.rows = nil
 			return tenant.Entry{}, err
@@ -116,9 +118,13 @@ func (s *sqliteSource) read(f *sqlite.File) error {
 		if ignoresCase {
 			e.Name = strings.ToLower(e.Name)
 		}
-		err := idColumn{&e}.Scan(v[1].Text)
+		err := idColumn{&e}.Scan([]byte(v[1].Text))
 		if err == nil && len(v) > 2 && !v[2].Null {
-			err = activeColumn{&e}.Scan(v[2].Text)
+			if n, notNumber := strconv.ParseInt(v[2].Text, 10, 64); notNumber == nil {
+				err = activeColumn{&e}.Scan(n)
+			} else {
+				err = activeColumn{&e}.Scan(v[2].Text)
+			}
 		}
 		if _, twice := s.rows[e.Name]; twice {
 			err = invalidResponse("the query returns several rows for one name")

@@ -2,11 +2,13 @@ package directory
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"jetway/internal/problem"
 	"jetway/tenant"
@@ -38,7 +40,8 @@ func TestSQLite(t *testing.T) {
 	}
 	f("a.com", 0, false, os.ErrNotExist)
 	run("sqlite3", db, `CREATE TABLE UM_TENANT (UM_ID INTEGER PRIMARY KEY, UM_DOMAIN_NAME VARCHAR(255) COLLATE NOCASE, UM_ACTIVE BOOLEAN DEFAULT FALSE);
-		INSERT INTO UM_TENANT VALUES (1, 'A.com', 1), (2, 'b.com', 0), (3, 'c.com', NULL), (4, 'twice', 1), (5, 'twice', 1), (6, 'odd', 'perhaps')`)
+		INSERT INTO UM_TENANT VALUES (1, 'A.com', 1), (2, 'b.com', 0), (3, 'c.com', NULL), (4, 'twice', 1), (5, 'twice', 1), (6, 'odd', 'perhaps'), (20, 'two', 2)`)
+	f("two", 20, false, nil)
 	f("a.com", 1, false, nil)
 	f("b.com", 2, true, nil)
 	f("c.com", 3, false, nil)
@@ -53,5 +56,23 @@ func TestSQLite(t *testing.T) {
 	run("sh", "-c", command)
 	if text, _ := os.ReadFile(filepath.Join(dir, "tenants.csv")); strings.ReplaceAll(string(text), "\r", "") != "a.com,1,1,gold\nb.com,2,0,gold\n" {
 		t.Errorf("%s makes %q", command, text)
+	}
+}
+
+// TestSQLiteOfSameSizeAndTime: reproducible builds make such files.
+func TestSQLiteOfSameSizeAndTime(t *testing.T) {
+	if _, err := exec.LookPath("sqlite3"); err != nil && os.Getenv("JETWAY_REQUIRE_ALL") == "" {
+		t.Skip("sqlite3 is missing")
+	}
+	db := filepath.Join(t.TempDir(), "a.db")
+	s, _ := Open(Config{SQL: &SQL{Driver: SQLite, DSN: db}})
+	for _, id := range []tenant.ID{7, 8} {
+		err := exec.Command("sqlite3", db+".new", fmt.Sprintf("CREATE TABLE UM_TENANT (UM_ID, UM_DOMAIN_NAME); INSERT INTO UM_TENANT VALUES (%d, 'a')", id)).Run()
+		if err = errors.Join(err, os.Chtimes(db+".new", time.Time{}, time.Unix(1, 0)), os.Rename(db+".new", db)); err != nil {
+			t.Fatal(err)
+		}
+		if e, err := s.Lookup(t.Context(), "a"); err != nil || e.ID != id {
+			t.Errorf("%+v, %v; want ID %d", e, err, id)
+		}
 	}
 }

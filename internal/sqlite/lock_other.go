@@ -1,0 +1,7 @@
+//go:build !unix
+
+package sqlite
+
+import "os"
+
+func isLockedForWriting(*os.File) bool { return false }
