@@ -11,6 +11,7 @@ groups:
           summary: "{{ $labels.instance }} accepts no requests"
           description: "It does not know its members yet, or it is stopping; see jetway status."
       - alert: JetwayDown
+        # With several jobs whose targets are discovered, add `or absent(up{job="NAME"})` for each: one without targets has no series.
         expr: absent(jetway_build_info) or on () (max by (job) (up) == 0 and on (job) max_over_time(jetway_build_info[1d]))
         for: 1m
         labels: {severity: critical}
@@ -48,11 +49,14 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the responses of {{ $labels.domain }} have status 5xx"
           description: "reason and member in the access log show what fails."
       - alert: JetwayNoMember
-        # Longer than the range: the first requests after a restart must not raise it.
+        # Longer than the range: the first requests after a restart must not raise it. The last part is for a sub-domain.
         expr: |
           sum by (instance) (rate(jetway_requests_refused_total{reason=~"no_member|no_port"}[2m])) > 0
             or sum by (instance) (rate(jetway_requests_total{code_class="5xx"}[2m])
               and on (instance, domain) max by (instance, domain) (jetway_member_up) == 0) > 0
+            or sum by (instance) (rate(jetway_requests_total{code_class="5xx"}[2m])
+              and on (instance, domain) min by (instance, domain) (jetway_member_up) == 0
+              unless on (instance, domain, sub_domain) rate(jetway_requests_total{code_class=~"[1-4]xx"}[2m]) > 0) > 0
         for: 3m
         labels: {severity: critical}
         annotations:

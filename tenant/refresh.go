@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"jetway/internal/loop"
 )
 
 // Run refreshes stale entries that are in use, until ctx ends. Then it waits
@@ -25,6 +27,7 @@ func (c *Cache) Run(ctx context.Context) error {
 			}
 		})
 	}
+	wg.Go(func() { c.watchOutage(ctx) })
 	c.watchClock(ctx)
 	wg.Wait()
 	c.cancel()
@@ -32,6 +35,18 @@ func (c *Cache) Run(ctx context.Context) error {
 		time.Sleep(time.Millisecond)
 	}
 	return nil
+}
+
+// outageCheckEvery is shorter than the time that an alert waits.
+const outageCheckEvery = 30 * time.Second
+
+// watchOutage notices that the source is back even if no request needs it.
+func (c *Cache) watchOutage(ctx context.Context) {
+	for loop.Pause(ctx, outageCheckEvery) {
+		if last := c.stats.lastError.Load(); c.failures.Load() > 0 && last != nil && time.Since(last.Time) >= outageCheckEvery {
+			c.probeOther(ctx, "")
+		}
+	}
 }
 
 // refreshOne looks up a known tenant again.

@@ -110,6 +110,22 @@ tests:
         eval_time: 5m
         exp_samples: [{labels: '{instance="lb1"}', value: 1}]
 
+  - name: a sub-domain is down; at lb2 only one of its members is
+    input_series:
+      - {series: 'jetway_member_up{instance="lb1", domain="a", member="w"}', values: 0x10}
+      - {series: 'jetway_member_up{instance="lb1", domain="a", member="m"}', values: 1x10}
+      - {series: 'jetway_requests_total{instance="lb1", domain="a", sub_domain="worker", code_class="5xx"}', values: 0+9x40}
+      - {series: 'jetway_requests_total{instance="lb1", domain="a", sub_domain="mgt", code_class="2xx"}', values: 0+9x40}
+      - {series: 'jetway_member_up{instance="lb2", domain="a", member="w"}', values: 0x10}
+      - {series: 'jetway_member_up{instance="lb2", domain="a", member="x"}', values: 1x10}
+      - {series: 'jetway_requests_total{instance="lb2", domain="a", sub_domain="worker", code_class="5xx"}', values: 0+1x40}
+      - {series: 'jetway_requests_total{instance="lb2", domain="a", sub_domain="worker", code_class="2xx"}', values: 0+9x40}
+    interval: 30s
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JetwayNoMember", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="lb1"}', value: 1}]
+
   - name: one of two installations is down, and so is another program
     interval: 1m
     input_series:
