@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -49,16 +50,16 @@ func (t trouble) event(eventType, name string, who tenant.Who) webhook.Event {
 // announceTroubles tells webhooks of the tenants that are limited, flood or suffer at this load balancer.
 func (lb *loadBalancer) announceTroubles(ctx context.Context) error {
 	troubles := webhook.Troubles{Queue: lb.webhooks}
-	announce := func(eventType, name string, t trouble) {
-		troubles.Announce(t.event(eventType, name, lb.orders.whoHas(name)))
+	announce := func(eventType, name string, counted tenant.Who, t trouble) {
+		troubles.Announce(t.event(eventType, name, cmp.Or(counted, lb.orders.whoHas(name))))
 	}
 	var floodedBefore map[string]bool
 	for wantedLimited := lb.webhooks.Wants(webhook.TenantLimited); loop.Pause(ctx, time.Second); {
 		isNew := !wantedLimited
 		if wantedLimited = lb.webhooks.Wants(webhook.TenantLimited); wantedLimited {
-			for _, name := range lb.server.Meter().TakeLimited() {
+			for _, t := range lb.server.Meter().TakeLimited() {
 				if !isNew { // else it can be long ago
-					announce(webhook.TenantLimited, name, trouble{})
+					announce(webhook.TenantLimited, t.Name, t.Who, trouble{})
 				}
 			}
 		}
@@ -68,16 +69,17 @@ func (lb *loadBalancer) announceTroubles(ctx context.Context) error {
 		floods := map[string]bool{}
 		for _, f := range admin.Floods(lb.router) {
 			if floods[f.Tenant] = true; floodedBefore[f.Tenant] && tenant.ValidName(f.Tenant) { // one burst is no flood
-				announce(webhook.TenantFlooding, f.Tenant, trouble{Domain: f.Domain})
+				announce(webhook.TenantFlooding, f.Tenant, tenant.Who{}, trouble{Domain: f.Domain})
 			}
 		}
 		for _, s := range lb.usage.SufferingHere() {
 			switch {
 			case floods[s.Tenant]: // by its own doing
+			case s.Who.ID != 0 && s.Who != lb.orders.whoHas(s.Tenant): // if it still suffers, it does so under its new name
 			case s.Failed > 0:
-				announce(webhook.TenantSuffering, s.Tenant, trouble{Cause: "errors"})
+				announce(webhook.TenantSuffering, s.Tenant, s.Who, trouble{Cause: "errors"})
 			default:
-				announce(webhook.TenantSuffering, s.Tenant, trouble{Cause: "slow"})
+				announce(webhook.TenantSuffering, s.Tenant, s.Who, trouble{Cause: "slow"})
 			}
 		}
 		floodedBefore = floods

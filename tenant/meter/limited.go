@@ -1,7 +1,7 @@
 package meter
 
 // TakeLimited returns the tenants of which a limit has refused a request since the last call.
-func (m *Meter) TakeLimited() (names []string) {
+func (m *Meter) TakeLimited() (list []Tenant) {
 	m.eachShard(func(sh *shard) {
 		if !sh.hasLimited {
 			return
@@ -9,9 +9,9 @@ func (m *Meter) TakeLimited() (names []string) {
 		sh.hasLimited = false
 		for _, e := range sh.tenants {
 			if e.isLimited && e.Name != "" && !m.isPast(e) {
-				names, e.isLimited = append(names, e.Name), false
+				list, e.isLimited = append(list, e.Tenant), false
 			}
 		}
 	})
-	return names
+	return list
 }

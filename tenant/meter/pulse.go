@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"jetway/tenant"
 )
 
 // pulse says how a tenant is at the moment. Older requests weigh less and less.
@@ -95,6 +97,7 @@ func (p *pulse) isSlow() bool {
 // Sufferer is a tenant that has many errors, or is much slower than usual.
 type Sufferer struct {
 	Tenant   string
+	Who      tenant.Who    `json:"-"` // see Tenant.Who; only of this process
 	Requests float64       // of about the last 30 s
 	Failed   float64       // share of them; 0: errors are not its problem
 	Took     time.Duration // typical time of its requests; 0: time is not its problem
@@ -132,7 +135,7 @@ func (m *Meter) Review(passed time.Duration) []Sufferer {
 				nameless.requests, nameless.failed = nameless.requests+p.requests, nameless.failed+p.failed
 			case (fails || slow) && m.isPast(e):
 			case fails || slow:
-				list, p.sufferedFor = append(list, p.describe(e.Name, fails, slow)), HistoryMinutes
+				list, p.sufferedFor = append(list, p.describe(e.Tenant, fails, slow)), HistoryMinutes
 			case p.isWell():
 				well++
 			}
@@ -157,8 +160,8 @@ func (m *Meter) Review(passed time.Duration) []Sufferer {
 // isWell reports whether the tenant has requests, and hardly any errors.
 func (p *pulse) isWell() bool { return p.requests >= 0.1 && p.failed < p.requests/50 }
 
-func (p *pulse) describe(tenant string, fails, slow bool) Sufferer {
-	s := Sufferer{Tenant: tenant, Requests: float64(p.requests)}
+func (p *pulse) describe(t Tenant, fails, slow bool) Sufferer {
+	s := Sufferer{Tenant: t.Name, Who: t.Who, Requests: float64(p.requests)}
 	if fails {
 		s.Failed = float64(p.failed / p.requests)
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"jetway/tenant"
 )
 
 func refusal(reason string, barred bool) *Sample {
@@ -56,5 +58,17 @@ func TestTroubles(t *testing.T) {
 	m.Review(3 * time.Second)
 	if s := m.Survey(); len(s.Troubles) != TroublesMax || s.MoreShutOut != 4*TroublesMax || s.Unserved != s.Requests || len(s.Strangers) != 1 || s.Strangers[0].Tenant != "removed" {
 		t.Errorf("%d troubles, %d more, strangers %v", len(s.Troubles), s.MoreShutOut, s.Strangers)
+	}
+}
+
+// TestTroublesSayWhoHadThem: the name can have another tenant by the time that they are announced.
+func TestTroublesSayWhoHadThem(t *testing.T) {
+	m, who := New(time.Now()), tenant.Who{ID: 7}
+	for range 20 {
+		m.Count([]byte(Label("acme", who)), 0, &Sample{Ended: true, Failed: true, Limited: true, Reason: "rate"})
+		m.Count([]byte("bolt"), 0, &Sample{Ended: true})
+	}
+	if limited, suffering := m.TakeLimited(), m.Review(time.Second); len(limited) != 1 || limited[0].Who != who || len(suffering) != 1 || suffering[0].Who != who {
+		t.Errorf("limited: %v, suffering: %v", limited, suffering)
 	}
 }
