@@ -83,7 +83,7 @@ type ClusterConfig struct {
 	TenantLimits tenant.Limits `key:"limits"`
 	// requests of one client address (IPv6: /64 network) per second, as an average of 10 s; others get 429, and so do some of other addresses if thousands are at their limit; 0: no limit
 	SourceRate float64 `key:"limits.source_rate" is:"rate"`
-	// only count requests over these limits, including body, those of rules and plans, and quotas, but serve them
+	// only count requests over these limits, including body, those of rules and plans, and quotas, but serve them; webhooks still get `quota.reached`
 	LimitsDryRun bool `key:"limits.dry_run"`
 	// responses to admitted requests say in `RateLimit` what is [left](tenant-settings.md#ratelimit) of the tenant's rate and quotas, after
 	// a member's own header; Jetway's errors can say one request too few

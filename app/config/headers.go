@@ -60,6 +60,10 @@ func readHeaders(d *decoder, k *key, n *yaml.Node, field, _ any) {
 			case slices.ContainsFunc(l.named, func(n *yaml.Node) bool { return isSame(n.Value) }):
 				d.warn(name, "only this last value of the header "+quote(h.Name)+" counts", "each header once, with commas between its values")
 			}
+			own := regexp.MustCompile(`(?:^|[^$])(\{(?:tenant|tenant_id|plan|client|host|scheme|request_id)\})`).FindStringSubmatch(value.Value)
+			if text := foreignPlaceholderIn(value.Value); text != "" || own != nil && !strings.EqualFold(h.Name, "Link") { // a link can be a template
+				d.warn(value, "clients get this value as it is, because "+k.name+" has no placeholders", "a fixed text; the member can set such a header")
+			}
 			l.named = append(l.named, name)
 			l.put(h, isSame)
 		}
@@ -114,11 +118,8 @@ func (l *headerList) change(name, value *yaml.Node, add bool) {
 	if add && slices.ContainsFunc(*l.headers, func(above filter.Header) bool { return !above.Add && isSame(above.Name) }) {
 		l.warn(name, "this replaces what a higher level does to the header "+quote(h.Name)+", so members get the client's value too", "set in place of add, or no change of it at the higher level")
 	}
-	if variable := nginxVariableIn(value.Value); variable != "" {
-		l.warn(value, "members get "+variable+" as this text, because it is a variable of nginx", "a placeholder such as {client}, {host} or {scheme}; Jetway sets X-Forwarded-* and X-Real-IP by itself")
-	}
-	if text := regexp.MustCompile(`\{(header_\w+-|http\.|header\.)[\w.-]+\}`).FindString(value.Value); text != "" {
-		l.warn(value, "members get "+text+" as this text, because no placeholder has a hyphen or a dot", "a placeholder such as {host} or {header_X_Real_IP}")
+	if text := foreignPlaceholderIn(value.Value); text != "" {
+		l.warn(value, "members get "+text+" as this text, because "+whyNoPlaceholder(text), "a placeholder such as {client}, {request_id} or {header_X_Real_IP}; Jetway sets X-Forwarded-* and X-Real-IP by itself")
 	}
 	_, fromVariable, _ := expandVariables(value.Value, l.lookupEnv)
 	switch isSecret := isSecretHeader(h.Name); {
@@ -133,9 +134,20 @@ func (l *headerList) change(name, value *yaml.Node, add bool) {
 	l.put(h, isSame)
 }
 
-// nginxVariableIn returns one of the variables that files of nginx usually have in headers; empty: text has none.
-func nginxVariableIn(text string) string {
-	return regexp.MustCompile(`\$(remote_addr|remote_user|proxy_add_x_forwarded_for|host|scheme|server_name|server_port|request_uri|request_id|http_[a-z_]+)\b`).FindString(text)
+// foreignPlaceholderIn returns a placeholder as nginx, HAProxy or Caddy write it; empty: text has none.
+func foreignPlaceholderIn(text string) string {
+	return regexp.MustCompile(`\$(remote_addr|remote_user|proxy_add_x_forwarded_for|host|scheme|server_name|server_port|request_uri|request_id|http_[a-z_]+)\b` +
+		`|%\[[a-z][^\]]*\]|\{((header_\w+-|http\.|header[.-])[\w.-]+|(tenant|request)[.-]id)\}`).FindString(text)
+}
+
+func whyNoPlaceholder(foreign string) string {
+	switch foreign[0] {
+	case '$':
+		return "it is a variable of nginx"
+	case '%':
+		return "it is an expression of HAProxy"
+	}
+	return "no placeholder has a hyphen or a dot"
 }
 
 // read reads and checks one header.

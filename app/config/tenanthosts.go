@@ -72,27 +72,33 @@ func (c *Config) strayOwnHosts(f *TenantsFile) []Problem {
 	return nil
 }
 
+// serviceAt is a service, and the path of one of its host patterns.
+type serviceAt struct{ service, path string }
+
 // rulesByHost returns those of each service at a name in the host patterns.
-func (c *Config) rulesByHost() map[string]map[string]*tenant.Identifier {
-	all := map[string]map[string]*tenant.Identifier{}
+func (c *Config) rulesByHost() map[string]map[serviceAt]*tenant.Identifier {
+	all := map[string]map[serviceAt]*tenant.Identifier{}
 	for i := range c.Clusters {
 		cl := &c.Clusters[i]
 		rules, err := tenant.NewIdentifier(c.identifyIn(cl.Service))
 		for j := 0; err == nil && j < len(cl.Hosts); j++ {
-			name, _, _ := strings.Cut(cl.Hosts[j], "/")
+			name, path, _ := strings.Cut(cl.Hosts[j], "/")
 			if all[name] == nil {
-				all[name] = map[string]*tenant.Identifier{}
+				all[name] = map[serviceAt]*tenant.Identifier{}
 			}
-			all[name][cl.Service] = rules
+			all[name][serviceAt{cl.Service, strings.TrimSuffix("/"+path, "/") + "/"}] = rules
 		}
 	}
 	return all
 }
 
 // otherTenantAt returns the tenant that all services at the target of a host find in place of its owner; empty: there is none.
-func otherTenantAt(h *tenant.OwnHost, rulesAt map[string]map[string]*tenant.Identifier) (other string) {
+func otherTenantAt(h *tenant.OwnHost, rulesAt map[string]map[serviceAt]*tenant.Identifier) (other string) {
 	for _, name := range slices.Insert(widerNames(h.Target), 0, h.Target) {
-		for _, rules := range rulesAt[name] {
+		for at, rules := range rulesAt[name] {
+			if !strings.HasPrefix(h.Path+"/", at.path) {
+				continue
+			}
 			names := rules.AllNames(&tenant.Request{Host: []byte(h.Target), Path: []byte(h.Path + "/")})
 			if len(names) == 0 || names[0] == h.Tenant {
 				return ""

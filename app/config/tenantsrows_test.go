@@ -14,7 +14,7 @@ func TestRowsThatAnEditorLeaves(t *testing.T) {
 	f := func(rows, want string) {
 		t.Helper()
 		c, err := loadWith(t, `tenants: {identify: [{host: "{tenant}.a.test"}, {path: "/t/{tenant}/"}], directory: {file: tenants.csv}}
-services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, www: {hosts: [www.a.test], identify: [], members: ["10.0.0.2:80"]}}`)
+services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, www: {hosts: [www.a.test, "*.a.test/static"], identify: [], members: ["10.0.0.2:80"]}}`)
 		if err == nil {
 			os.WriteFile(c.tenantsFile, []byte("name,id,hosts\n"+rows+"\n"), 0o600)
 			_, err = c.ReadTenantList(new(tenant.PlanNumbers))
@@ -26,7 +26,7 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"]}, www: {h
 			t.Errorf("%q: %s", rows, got)
 		}
 	}
-	f("Acme,1,b.test=acme.a.test c.test=a.test/t/acme d.test=a.test e.test=www.a.test", "")
+	f("Acme,1,b.test=acme.a.test c.test=a.test/t/acme d.test=a.test e.test=www.a.test f.test=bolt.a.test/static", "")
 	f("acme,1,\napex,2,b.test=bolt.a.test", `:3: the target of host "b.test" names the tenant "bolt"`)
 	f("apex,1,b.test=a.test/t/acme", `names the tenant "acme"`)
 	f("apex,1,b.test=acme.a.test/t/apex", `names the tenant "acme"`)

@@ -23,7 +23,8 @@ type Config struct {
 	// level replaces the whole list
 	Rules Rules `key:"rules,optional" per:"host"`
 	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins. A preflight has no values of
-	// headers, so it gets the first rule with their names. A rule with `methods` or `headers` needs its own `cors` if a wider rule has another
+	// headers, so it gets the first rule with their names. A rule with `methods` or `headers` needs its own `cors` if a wider rule has another. A request
+	// that Jetway cannot read, such as one that gets 431, has no such headers
 	CORS *CORS `key:"cors" short:"allow_origins"`
 	// required: 401 without a [credential](credentials.md) of `identify`; ignored: Jetway checks none
 	Credential Credential  `key:"credential,optional" words:"optional,required,ignored" missing:"optional"`
@@ -44,7 +45,7 @@ type Config struct {
 	// HTTPS, unless the member has sent its own, or Jetway refuses the request before it knows the service; 0s: not sent
 	HSTS HSTS `key:"hsts" is:"age"`
 	// `NAME: value`, set in all responses (in Jetway's errors, only `Strict-Transport-Security`), in place of the headers with these names; `""` only removes
-	// them; no placeholders, and not in 103; the cache still adds `Cache-Status` to a miss; only its hits get a `Date` that a member has left out
+	// them; no placeholders, and not in 103 or trailers; the cache still adds `Cache-Status` to a miss; only its hits get a `Date` that a member has left out
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also
 	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,
