@@ -1,11 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"jetway/balancer"
 )
 
 // clusters returns the views of all clusters.
@@ -30,7 +33,36 @@ func (s *Server) clusters() []ClusterView {
 		}
 		all = append(all, v)
 	}
+	s.noteMovers(all)
 	return all
+}
+
+// noteMovers marks the clusters that only orders send tenants to. They would seem unused.
+func (s *Server) noteMovers(all []ClusterView) {
+	var unused []*ClusterView
+	for i := range all {
+		if all[i].Tenants() == "none" {
+			unused = append(unused, &all[i])
+		}
+	}
+	mark := func(gets func(*ClusterView) bool) {
+		unused = slices.DeleteFunc(unused, func(v *ClusterView) bool {
+			if gets(v) {
+				v.Listed = "by moves"
+			}
+			return v.Listed != ""
+		})
+	}
+	s.deps.Router.EachMove(func(m *balancer.Move) {
+		mark(func(v *ClusterView) bool { return m.To == v.Domain && cmp.Or(m.Service, v.Service) == v.Service })
+	})
+	book := s.deps.Router.Table().Orders()
+	for o := range book.All() {
+		if len(unused) == 0 {
+			break
+		}
+		mark(func(v *ClusterView) bool { return book.DomainOf(o, v.Service) == v.Domain })
+	}
 }
 
 // placedByDirectory returns a function that says which tenants the directory places in a domain. Only the store counts them.

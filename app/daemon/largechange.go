@@ -144,7 +144,7 @@ func (t *tenantComponent) lossesBetween(old, next *config.Config, earlier stored
 	for _, name := range slices.Sorted(maps.Keys(domains)) {
 		isIt := func(cluster balancer.ClusterConfig) bool { return cluster.Key.Domain == name }
 		if domains[name] > earlier.domains[name] && slices.ContainsFunc(old.Clusters, isIt) && !slices.ContainsFunc(next.Clusters, isIt) {
-			list = append(list, fmt.Sprintf("%d stored tenants get 503, because they are placed in %s", domains[name], name))
+			list = append(list, fmt.Sprintf("%d stored tenants get 503, because they are placed in %s, unless they have another domain too", domains[name], name))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(plans)) {

@@ -49,7 +49,7 @@ amounts: [`+amount+`]}, services: {`+service+`: {hosts: ["*.app.test"], domains:
 		t.Fatal(err)
 	}
 	for next, want := range map[[2]string]string{{"Gold: {}", private}: "", {"", private}: "1 stored tenants lose the limits and quotas of plan gold",
-		{"gold: {}", ""}: "domain private is removed; 1 stored tenants get 503, because they are placed in private"} {
+		{"gold: {}", ""}: "domain private is removed; 1 stored tenants get 503, because they are placed in private, unless they have another domain too"} {
 		write(next[0], next[1])
 		if got, err := lb.reloader.dryRun(); got != want || err != nil {
 			t.Errorf("%q: %q, %v", next, got, err)

@@ -97,7 +97,7 @@ func (e *Env) missingDomains() (lines []string) {
 	counts, all := e.Stored.Domains(), e.domainNames()
 	for _, domain := range slices.Sorted(maps.Keys(counts)) {
 		if len(lines) < 10 && e.usesStore() && !slices.Contains(all, domain) {
-			lines = append(lines, fmt.Sprintf("there is no domain %q, so its %d stored tenants get 503; add it to the configuration, or give them another one with \"jetway tenants set NAME --domain\"", domain, counts[domain]))
+			lines = append(lines, fmt.Sprintf("there is no domain %q, so its %d stored tenants get 503 where they have no other; add it to the configuration, or give them another one with \"jetway tenants set NAME --domain\"", domain, counts[domain]))
 		}
 	}
 	return lines

@@ -228,6 +228,22 @@ func TestStatusNamesTheColumnOfDomains(t *testing.T) {
 	contains(t, b.mustRun(t, "status"), "900-999, by column cell")
 }
 
+func TestStatusKnowsWhereTenantsWereMoved(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	for _, way := range [][]string{nil, {"--cutover", "--", "true"}} {
+		b := start(t, 1, options{})[0]
+		b.WriteFile(t, "loadbalancer.conf", strings.ReplaceAll(b.conf, "900-999", "none"))
+		b.mustRun(t, "reload")
+		b.mustRun(t, "tenants", "add", "acme")
+		if text := b.mustRun(t, "status"); strings.Contains(text, "by moves") {
+			t.Error(text)
+		}
+		b.mustRun(t, append([]string{"move", "acme", "--to", "private"}, way...)...)
+		contains(t, b.mustRun(t, "status"), "by moves")
+	}
+}
+
 func TestStatusKnowsTheDomainsOfStoredTenants(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
