@@ -297,7 +297,7 @@ needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
 				keys, err = cl.storedKeys(c.Context())
 			}
 			if err == nil {
-				hash, err = keyWithID(keys, id, "the store")
+				hash, err = keyWithID(keys, id, "the store, as far as this load balancer has it,")
 			}
 			if err != nil {
 				return err

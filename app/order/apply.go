@@ -59,7 +59,7 @@ func (e *Env) IsAnybodyAway() bool { return e.isAnyAway(func(store.Balancer) boo
 
 // isAnybodyCutOff reports whether one may come back with orders that this one lacks.
 func (e *Env) isAnybodyCutOff() bool {
-	return e.isAnyAway(func(b store.Balancer) bool { return b.End == 0 || b.End == store.Lost && b.Pod == "" }) || e.isAnySiteAway()
+	return e.isAnyAway(func(b store.Balancer) bool { return b.End == 0 || b.End == store.Lost && b.Pod == "" }) || e.isAnySiteAway() || e.Store.IsBehind()
 }
 
 func (e *Env) isAnySiteAway() bool {

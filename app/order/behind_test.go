@@ -95,31 +95,81 @@ func TestOrderAtPeerThatIsBehind(t *testing.T) {
 	}
 }
 
-// TestNameBehindBacklog: no process is new, so the rename comes as a change, after many others.
+// TestNameBehindBacklog: no process is new, so the name changes hands twice in changes, each time after many others.
 func TestNameBehindBacklog(t *testing.T) {
-	for _, sites := range [][2]string{{"", ""}, {"eu", "us"}} {
-		for _, after := range []time.Duration{4 * time.Second, 15 * time.Second, 27 * time.Second} {
-			synctest.Test(t, func(t *testing.T) {
-				w, a, b := cutOffSites(t, sites[0], sites[1])
-				addBallast(a)
-				mustRun(t, a, renameRoute, "tenant=acme name=bolt")
-				mustRun(t, a, "POST /tenants", "name=acme id=2")
-				w.Narrowness.Store(int64(20 * time.Microsecond))
+	f := func(sites [2]string, wasCutOff bool, narrowness, after time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			w, a, b := cutOffSites(t, sites[0], sites[1])
+			if w.Narrowness.Store(int64(narrowness)); !wasCutOff {
 				w.Heal()
-				time.Sleep(after)
-				if err := b.CatchUpOnNames(b, "acme"); err == nil && b.Stored.Named("acme").ID != 2 {
-					t.Errorf("sites %q: after %v, an order or a bill would be for the former tenant", sites, after)
+				time.Sleep(5 * time.Second)
+			}
+			for id := 2; id <= 3; id++ {
+				addBallast(a, id*1000, 100)
+				mustRun(t, a, renameRoute, "tenant=acme name=former"+strconv.Itoa(id))
+				mustRun(t, a, "POST /tenants", "name=acme id="+strconv.Itoa(id))
+			}
+			w.Heal()
+			time.Sleep(after)
+			for try := 0; b.CatchUpOnNames(b, "acme") != nil; try++ {
+				if try == 50 {
+					t.Fatal("it stays behind")
 				}
-				if err := b.CatchUpOnNames(b, "other"); err != nil {
-					t.Errorf("sites %q: a name without a change waits: %v", sites, err)
-				}
-			})
+			}
+			if acme := b.Stored.Named("acme"); acme.Exists() && acme.ID != 3 {
+				t.Errorf("sites %q, cut off %t, %v a byte, after %v: an order or a bill would be for tenant %d", sites, wasCutOff, narrowness, after, acme.ID)
+			}
+		})
+	}
+	for _, sites := range [][2]string{{"", ""}, {"eu", "us"}} {
+		for _, narrowness := range []time.Duration{20 * time.Microsecond, 150 * time.Microsecond} {
+			for _, after := range []time.Duration{0, 3 * time.Second, 12 * time.Second} {
+				f(sites, true, narrowness, after)
+				f(sites, false, narrowness, after)
+			}
 		}
 	}
 }
 
-func addBallast(c *Call) {
-	for i := range 400 {
+// TestOrderAfterCopyHasBroken: it waits until the other one counts as cut off, and no longer.
+func TestOrderAfterCopyHasBroken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, b := nameChangesHands(t)
+		beginSlowCopy(t, w, a, b)
+		if time.Sleep(3 * time.Second); !b.isAnybodyCutOff() {
+			t.Error("what it lacks seems not to exist")
+		}
+		w.Crash(w.Hosts[0])
+		if err := b.CatchUpOnNames(b, "acme"); StatusOf(err) != http.StatusServiceUnavailable {
+			t.Errorf("just after the break: %v", err)
+		}
+		if time.Sleep(10 * time.Second); b.CatchUpOnNames(b, "acme") != nil {
+			t.Error("a lone survivor gives no orders")
+		}
+	})
+}
+
+// TestOrderWhereOnlyTheOtherSiteCanCall: its signs of life must not keep the order waiting for ever.
+func TestOrderWhereOnlyTheOtherSiteCanCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, b := cutOffSites(t, "eu", "us")
+		mustRun(t, a, renameRoute, "tenant=acme name=bolt")
+		mustRun(t, a, "POST /tenants", "name=acme id=2")
+		w.Lock()
+		w.Hosts[1].CannotCall = true
+		w.Unlock()
+		w.Heal()
+		time.Sleep(time.Minute)
+		began := time.Now()
+		mustRun(t, b, "DELETE /tenants/{tenant}", "tenant=acme")
+		if took := time.Since(began); !b.Stored.WasDeleted(2) || took > 15*time.Second {
+			t.Errorf("after %v, acme is %+v", took, b.Stored.Named("acme"))
+		}
+	})
+}
+
+func addBallast(c *Call, first, count int) {
+	for i := first; i < first+count; i++ {
 		c.Table(ballast).Take(store.Here, store.Record{Key: strconv.Itoa(i), Version: store.Version{Number: 1}, Value: strings.Repeat("x", 4<<10)})
 	}
 }
@@ -134,7 +184,7 @@ func nameChangesHands(t *testing.T) (w *storetest.World, a, b *Call) {
 
 // beginSlowCopy lets the peers meet for a copy of about half a minute. Both have changes, and those of b are the later ones.
 func beginSlowCopy(t *testing.T, w *storetest.World, a, b *Call) {
-	addBallast(a)
+	addBallast(a, 0, 400)
 	mustRun(t, b, "POST /tenants", "name=late id=3")
 	w.Narrowness.Store(int64(20 * time.Microsecond))
 	w.Heal()

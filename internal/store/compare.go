@@ -93,8 +93,10 @@ func (c *comparison) step(ctx context.Context, p scope, first, count int) (int, 
 	case c.at.run != reply.Run:
 		return 0, errors.New("it has restarted")
 	}
-	c.at.newest = reply.Newest
 	sums, err := s.mergePart(c.got.next(), reply.records, sentBy(reply, c.with.Path))
+	if len(reply.Shards) > 0 {
+		s.noteReply(reply.Node, true, began)
+	}
 	done := c.takeLacking(m, reply, p, sums)
 	if len(reply.records) >= batchSize {
 		s.Save() // Run reports an error

@@ -21,7 +21,7 @@ func newPace() pace { return pace{2 * paceSizeMin, callTimeout} }
 // note follows a call. reply is nil if it has failed.
 func (p *pace) note(took time.Duration, m, reply *message) {
 	if reply == nil {
-		p.size = paceSizeMin
+		p.size = paceSizeMin / 8 // so that the first reply comes soon
 		return
 	}
 	switch p.quickest = min(p.quickest, took); {

@@ -124,6 +124,7 @@ type Store struct {
 	links    map[string]*link             // by Contact.Way
 	taken    map[string]map[string]uint64 // see TakenFrom
 	missedAt map[string]time.Time         // see noteMissed
+	signs    map[string]sign              // by node
 	copies   map[uint64]*heldCopy         // by part.Line
 	settling []chan struct{}              // see BeginSettling
 	remote   *remote                      // nil: there is no database
@@ -139,7 +140,7 @@ func New(o Options) *Store {
 		o.Self = func() Balancer { return Balancer{Node: "alone", Name: "alone"} }
 	}
 	s := &Store{opts: o, node: o.Self().Node, run: rand.Uint64() | 1, handlers: map[string]Handler{}, wake: make(chan struct{}, 1), wakeRemote: make(chan struct{}, 1),
-		tables: map[string]*Table{}, copies: map[uint64]*heldCopy{}, links: map[string]*link{}, taken: map[string]map[string]uint64{}, diskWatch: diskWatch{hung: make(chan struct{})}}
+		tables: map[string]*Table{}, copies: map[uint64]*heldCopy{}, links: map[string]*link{}, signs: map[string]sign{}, taken: map[string]map[string]uint64{}, diskWatch: diskWatch{hung: make(chan struct{})}}
 	s.list = s.Table(Kind{Name: ListKind, GoesFirst: true, Changed: func(_, _ Record, _ Origin) { s.listChanges.Add(1) }})
 	s.own = s.Table(Kind{Name: "folder", Reach: thisFolder})
 	s.ofDatabase = s.Table(Kind{Name: "database"})

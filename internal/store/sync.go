@@ -67,6 +67,7 @@ type message struct {
 	Change uint64 `json:",omitempty"`
 	Newest uint64 `json:",omitempty"`
 	Gap    bool   `json:",omitempty"` // those changes are forgotten
+	More   bool   `json:",omitempty"` // the call has only a part of its changes
 
 	// A call to compare has all checksums. Count shards from First on are to be compared, until Most of them differ.
 	// The reply says how many were, and has the records of those that differ.
@@ -170,10 +171,12 @@ type link struct {
 	triedAt    time.Time
 	repliedAt  time.Time
 	failedAt   time.Time // for the first time in a row
+
+	previewFailedAt time.Time
 }
 
-// cursor says up to which change a run has ours, we have its, and it had any at its last reply.
-type cursor struct{ run, sent, got, newest uint64 }
+// cursor says up to which change a run has ours, and we have its.
+type cursor struct{ run, sent, got uint64 }
 
 func (s *Store) linkTo(c Contact) *link {
 	s.mu.Lock()
@@ -229,6 +232,7 @@ func (s *Store) call(ctx context.Context, c Contact, l *link, m *message) (reply
 	if err != nil {
 		return nil, err
 	}
+	s.noteLife(reply.Node)
 	isSelf := reply.Node == s.node && c.Path != Process
 	s.mu.Lock()
 	l.node, l.name, l.isSelf, l.isJoined, l.isEarlier = reply.Node, reply.Name, isSelf, reply.Joined && !isSelf, false
@@ -309,10 +313,11 @@ func (s *Store) exchange(ctx context.Context, c Contact, l *link, q Question, re
 		s.mu.Lock()
 		m := &message{To: at.run, Change: at.got, Size: min(l.pace.size, batchSize)}
 		s.mu.Unlock()
+		began, newest := time.Now(), s.newest()
 		records, sent, ok := s.changesAfter(at.sent, at.run, c.Path == Site, m.Size)
 		var reply *message
 		if ok {
-			if m.records = records; answers == nil && sent >= ours {
+			if m.records, m.More = records, sent < newest; answers == nil && sent >= ours {
 				m.Question, m.Relay = &q, relay
 			}
 			if reply, err = s.callAtPace(ctx, c, l, m); err == nil {
@@ -323,7 +328,8 @@ func (s *Store) exchange(ctx context.Context, c Contact, l *link, q Question, re
 			}
 		}
 		if ok = ok && reply.Run == at.run && !reply.Gap; ok {
-			s.moveCursor(l, at, cursor{at.run, sent, reply.Change, reply.Newest})
+			s.moveCursor(l, at, cursor{at.run, sent, reply.Change})
+			s.noteReply(reply.Node, reply.Change < reply.Newest, began)
 		} else {
 			s.moveCursor(l, at, cursor{})
 			answers = nil
@@ -359,7 +365,7 @@ func (s *Store) moveCursor(l *link, from, to cursor) {
 	case to.run == 0 && l.cursor == from:
 		l.cursor = cursor{}
 	case to.run == l.run:
-		l.sent, l.got, l.newest = max(l.sent, to.sent), max(l.got, to.got), max(l.newest, to.newest)
+		l.sent, l.got = max(l.sent, to.sent), max(l.got, to.got)
 	}
 }
 
@@ -398,6 +404,7 @@ func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, e
 	}
 	far, reply := from == Site, &message{}
 	s.sign(reply)
+	s.noteLife(m.Node)
 	reply.Unreached = s.unreachedAddresses(reply.Joined)
 	if from == Peer { // it gets our list, and can reach some of them that we cannot
 		reply.Lacks = reply.Lacks && s.lacksContact()
@@ -415,7 +422,7 @@ func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, e
 		s.answerComparison(m, reply, far)
 		return reply.encode(), nil
 	}
-	if m.Question != nil {
+	if s.noteCall(m); m.Question != nil {
 		reply.Answers = s.answerAndRelay(ctx, m, from)
 	}
 	var ok bool

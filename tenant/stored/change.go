@@ -254,12 +254,12 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 	}
 	w, _ := draft() // others can know what we lack, so only the next attempt can fail
 	for {
-		held := slices.Compact(slices.Sorted(slices.Values(w.read)))
+		held, began := slices.Compact(slices.Sorted(slices.Values(w.read))), time.Now()
 		release, isWhole, err := d.table.Hold(ctx, held)
 		if err != nil {
 			return store.Round{}, err
 		}
-		if err := d.table.AwaitCopyOf(ctx, w.keysOfRecords()); err != nil {
+		if err := d.table.AwaitCopyOf(ctx, w.keysOfRecords(), began); err != nil {
 			release()
 			return store.Round{}, err
 		}

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"jetway/internal/store"
 	"jetway/tenant"
@@ -64,14 +65,23 @@ func New(s *store.Store, numbers *tenant.PlanNumbers) *Directory {
 
 // CatchUp takes the records of all load balancers that answer within a second, and waits for a copy that would change the tenants with these names.
 func (d *Directory) CatchUp(ctx context.Context, names []string) error {
+	began := time.Now()
 	d.table.CatchUpPatiently(ctx)
-	var keys []string
-	for _, name := range names {
-		if t := d.Named(strings.ToLower(name)); t.Exists() {
-			keys = append(keys, keyOf(t.ID))
+	for awaited := []string(nil); ; { // a name can change hands more than once
+		var keys []string
+		for _, name := range names {
+			if t := d.Named(strings.ToLower(name)); t.Exists() {
+				keys = append(keys, keyOf(t.ID))
+			}
 		}
+		if slices.Equal(keys, awaited) {
+			return nil
+		}
+		if err := d.table.AwaitCopyOf(ctx, keys, began); err != nil {
+			return err
+		}
+		awaited = keys
 	}
-	return d.table.AwaitCopyOf(ctx, keys)
 }
 
 // Renames returns how often a tenant has lost its name, by a rename or a deletion.

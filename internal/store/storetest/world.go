@@ -43,6 +43,7 @@ type World struct {
 // Host is a machine or a pod.
 type Host struct {
 	Name, Site string
+	CannotCall bool     // its calls hang, but it answers those of others
 	ListedAs   string   // its name on the list, where Name stays its address; empty: Name
 	Peers      []string // names of the hosts that its configuration has
 	Pod        string   // empty: it is none
@@ -265,8 +266,12 @@ func (p *Process) Call(ctx context.Context, to store.Contact, message []byte) ([
 	w := p.world
 	w.Lock()
 	i := slices.IndexFunc(w.Hosts, func(h *Host) bool { return h.Name == to.Way })
-	h := w.Hosts[max(i, 0)]
+	h, hangs := w.Hosts[max(i, 0)], p.Host.CannotCall
 	w.Unlock()
+	if hangs {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	if there := w.travel(p, h, message); i >= 0 && there != nil {
 		reply, err := there.Store.Serve(there.Ctx, to.Path, message)
 		if w.travel(there, p.Host, reply) == p && ctx.Err() == nil {

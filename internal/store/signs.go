@@ -1,0 +1,60 @@
+package store
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// sign is what the messages of another load balancer have shown, on any way.
+type sign struct {
+	at       time.Time // of the last one
+	wholeAt  time.Time // we have all changes that it had then
+	calledAt time.Time // when it has last brought changes
+	hasMore  bool      // the last records that it has given us were only a part
+}
+
+// owes reports whether its records are still coming, or have broken off only a moment ago.
+func (s sign) owes() bool { return s.hasMore && time.Since(s.at) < holdPatience }
+
+// noteLife follows any message of a node.
+func (s *Store) noteLife(node string) { s.changeSign(node, func(*sign) {}) }
+
+// noteReply follows a reply whose records are merged. Its call has begun at a time.
+func (s *Store) noteReply(node string, hasMore bool, began time.Time) {
+	s.changeSign(node, func(next *sign) { next.take(hasMore, began) })
+}
+
+// noteCall is noteReply for a call with changes. That can have been on its way since the one before it.
+func (s *Store) noteCall(m *message) {
+	s.changeSign(m.Node, func(next *sign) {
+		next.take(m.More, next.calledAt)
+		next.calledAt = next.at
+	})
+}
+
+func (s *sign) take(hasMore bool, sentAfter time.Time) {
+	if s.hasMore = hasMore; !hasMore && sentAfter.After(s.wholeAt) {
+		s.wholeAt = sentAfter
+	}
+}
+
+func (s *Store) changeSign(node string, change func(*sign)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next, isKnown := s.signs[node]
+	if !isKnown {
+		maps.DeleteFunc(s.signs, func(_ string, old sign) bool { return time.Since(old.at) >= holdPatience })
+	}
+	if next.at = time.Now(); node != s.node {
+		change(&next)
+		s.signs[node] = next
+	}
+}
+
+// IsBehind reports whether another load balancer has records that are still to come.
+func (s *Store) IsBehind() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(slices.Collect(maps.Values(s.signs)), sign.owes)
+}
