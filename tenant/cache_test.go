@@ -406,21 +406,23 @@ func TestCacheCopyFrom(t *testing.T) {
 }
 
 func TestOutageEndsWithoutLookups(t *testing.T) {
-	s := newFakeSource(1)
-	inCache(t, testCacheConfig(), s, func(c *Cache) {
-		ask(c, "t1")
-		s.set(func(s *fakeSource) { s.err = errors.New("away") })
-		ask(c, "typo")
-		if time.Sleep(5 * time.Minute); c.Status().Up {
-			t.Error("it is up during the outage")
-		}
-		s.set(func(s *fakeSource) { s.err = nil })
-		if time.Sleep(61 * time.Second); !c.Status().Up {
-			t.Error("it stays down")
-		}
-		before := s.asked.Load()
-		if time.Sleep(time.Hour); s.asked.Load() != before {
-			t.Error("it asks a source that is up")
-		}
-	})
+	for _, first := range []string{"t1", "unknown"} {
+		s := newFakeSource(1)
+		inCache(t, testCacheConfig(), s, func(c *Cache) {
+			ask(c, first)
+			s.set(func(s *fakeSource) { s.err = errors.New("away") })
+			ask(c, "typo")
+			if time.Sleep(5 * time.Minute); c.Status().Up {
+				t.Error("it is up during the outage")
+			}
+			s.set(func(s *fakeSource) { s.err = nil })
+			if time.Sleep(61 * time.Second); !c.Status().Up {
+				t.Errorf("after a lookup of %s, it stays down", first)
+			}
+			before := s.asked.Load()
+			if time.Sleep(time.Hour); s.asked.Load() != before {
+				t.Error("it asks a source that is up")
+			}
+		})
+	}
 }

@@ -226,7 +226,7 @@ func (c *Cache) query(ctx context.Context, name string) (e Entry, err error) {
 		if errors.Is(err, ErrRefusedName) && c.isKnown(name) {
 			err = fmt.Errorf("%s%w", strings.TrimPrefix(err.Error(), ErrRefusedName.Error()+": "), errRefusedKnown)
 		}
-		c.recordResult(err)
+		c.recordResult(name, err)
 		c.stats.badRows.record(name, err)
 	}()
 	started := time.Now().UnixNano()
@@ -251,7 +251,7 @@ func (c *Cache) isKnown(name string) bool {
 }
 
 // recordResult updates the state of the source after a query.
-func (c *Cache) recordResult(err error) {
+func (c *Cache) recordResult(name string, err error) {
 	switch {
 	case err == nil:
 		c.stats.found.Add(1)
@@ -261,6 +261,7 @@ func (c *Cache) recordResult(err error) {
 		return // Jetway is stopping
 	default:
 		c.stats.failed.Add(1)
+		c.stats.lastFailed.Store(new(name))
 		c.stats.lastError.Store(&SourceError{Time: time.Now(), Text: errorText(err)})
 		if errors.Is(err, ErrInvalidResponse) {
 			if !errors.Is(err, ErrRefusedName) || c.lastSuccessStartedAt.Load() == 0 {

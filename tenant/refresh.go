@@ -44,7 +44,9 @@ const outageCheckEvery = 30 * time.Second
 func (c *Cache) watchOutage(ctx context.Context) {
 	for loop.Pause(ctx, outageCheckEvery) {
 		if last := c.stats.lastError.Load(); c.failures.Load() > 0 && last != nil && time.Since(last.Time) >= outageCheckEvery {
-			c.probeOther(ctx, "")
+			if c.probeOther(ctx, ""); !c.hasOtherThan("") {
+				c.queryForRefresh(ctx, *c.stats.lastFailed.Load())
+			}
 		}
 	}
 }
@@ -149,6 +151,7 @@ type cacheStats struct {
 	fromPeers                                              atomic.Uint64
 	invalidResponse                                        atomic.Bool
 	lastError, badSettings                                 atomic.Pointer[SourceError]
+	lastFailed                                             atomic.Pointer[string] // the name in the query of lastError
 	badRows                                                badRows
 	lastOfPlan                                             [plansMax + 1]atomic.Pointer[string] // a tenant, by Facts.Plan
 }

@@ -134,8 +134,10 @@ func readOnce(path string, read func(*File) error) error {
 	if string(h[:len(magic)]) != magic {
 		return errors.New("it is no SQLite database, or it is encrypted")
 	}
-	// With a journal in memory or none, only the lock shows a transaction. Otherwise locking_mode=EXCLUSIVE can hold it for ever.
-	if hasLog := h[18] == 2; !hasLog && !isRegular(beside(path, "-journal")) && isLockedForWriting(f.main) {
+	// With a journal in memory or none, only the lock shows a transaction. But locking_mode=EXCLUSIVE holds it for ever. That
+	// keeps its journal, and a commit ends there.
+	journal, err := os.Stat(beside(path, "-journal"))
+	if hasLog, hasEnded := h[18] == 2, err == nil && !journal.ModTime().Before(info.ModTime()); !hasLog && !hasEnded && isLockedForWriting(f.main) {
 		return errChanging
 	}
 	if f.pageSize = int(binary.BigEndian.Uint16(h[16:])); f.pageSize == 1 {

@@ -174,6 +174,7 @@ func TestWriterInTransaction(t *testing.T) {
 			db := filepath.Join(t.TempDir(), "a.db")
 			committed := sqlite3(t, db, "PRAGMA synchronous=off; CREATE TABLE t (id, name, n, late); INSERT INTO t VALUES (1, 'a', 0, 0); SELECT * FROM t;")
 			c := exec.Command("sqlite3", "-bail", db)
+			c.Dir = filepath.Dir(db)
 			in, _ := c.StdinPipe()
 			out, _ := c.StdoutPipe()
 			if err := c.Start(); err != nil {
@@ -192,6 +193,7 @@ func TestWriterInTransaction(t *testing.T) {
 	for _, mode := range []string{"memory", "off", "delete"} {
 		f("PRAGMA journal_mode="+mode+"; "+spill, errChanging)
 	}
+	f("PRAGMA journal_mode=memory;\n.system touch -t 202001010000 a.db-journal\n"+spill, errChanging) // another program has left it
 	f("PRAGMA journal_mode=wal; "+spill, nil)
 	f("PRAGMA locking_mode=exclusive; UPDATE t SET n = 1; UPDATE t SET n = 0;", nil)
 	f("PRAGMA locking_mode=exclusive; PRAGMA journal_mode=wal; UPDATE t SET n = 1; UPDATE t SET n = 0;", nil)
