@@ -18,7 +18,7 @@ const callName = "call.jetway.invalid"
 func (s *Server) OnSiteCall(serve func(net.Conn)) { s.onSiteCall = serve }
 
 // CallSite opens a call to the load balancer with this address of site_link.
-func (s *Server) CallSite(ctx context.Context, address string) (net.Conn, error) {
+func (s *Server) CallSite(ctx context.Context, address string) (*tls.Conn, error) {
 	link := s.activeConfig.Load().SiteLink
 	if link == nil {
 		return nil, errors.New("there is no site_link")
@@ -31,6 +31,9 @@ func (s *Server) CallSite(ctx context.Context, address string) (net.Conn, error)
 	socket, err := outbound.Dial(0)(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
+	}
+	if tcp, ok := socket.(*net.TCPConn); ok { // otherwise the system goes on sending calls that were given up, and they fill a narrow link
+		tcp.SetLinger(0)
 	}
 	conn := tls.Client(socket, cfg)
 	if err := conn.HandshakeContext(ctx); err != nil {

@@ -86,7 +86,7 @@ func (k *orderKeeper) callSite(ctx context.Context, address string, m *bridge.Si
 		return nil, errors.New("it cannot be reached: " + err.Error())
 	}
 	defer c.Close()
-	defer context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) })()
+	defer context.AfterFunc(ctx, func() { c.NetConn().Close() })()
 	m.Version = 1
 	text, _ := json.Marshal(m) // it has only plain values
 	reply := &bridge.SiteMessage{}

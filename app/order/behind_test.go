@@ -168,6 +168,36 @@ func TestOrderWhereOnlyTheOtherSiteCanCall(t *testing.T) {
 	})
 }
 
+// TestNameBehindBacklogOfPeer: only that peer reaches the other site.
+func TestNameBehindBacklogOfPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, _ := cutOffSites(t, "us", "eu")
+		w.Heal()
+		third := w.Add("c", "eu", "b")
+		c := w.Start(third).Value.(*Call)
+		time.Sleep(10 * time.Second)
+		w.Lock()
+		third.Cut[w.Hosts[0]], w.Hosts[0].Cut[third] = true, true
+		w.Unlock()
+		time.Sleep(20 * time.Second)
+		if err := c.CatchUpOnNames(c, "acme"); err != nil {
+			t.Fatal("without a backlog: ", err)
+		}
+		w.Narrowness.Store(int64(20 * time.Microsecond))
+		addBallast(a, 0, 400)
+		mustRun(t, a, renameRoute, "tenant=acme name=bolt")
+		mustRun(t, a, "POST /tenants", "name=acme id=2")
+		for try := 0; c.CatchUpOnNames(c, "acme") != nil; try++ {
+			if time.Sleep(time.Second); try == 100 {
+				t.Fatal("it stays behind")
+			}
+		}
+		if c.Stored.Named("acme").ID == 1 {
+			t.Error("an order would be for the former tenant")
+		}
+	})
+}
+
 func addBallast(c *Call, first, count int) {
 	for i := first; i < first+count; i++ {
 		c.Table(ballast).Take(store.Here, store.Record{Key: strconv.Itoa(i), Version: store.Version{Number: 1}, Value: strings.Repeat("x", 4<<10)})

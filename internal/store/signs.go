@@ -52,9 +52,27 @@ func (s *Store) changeSign(node string, change func(*sign)) {
 	}
 }
 
-// IsBehind reports whether another load balancer has records that are still to come.
-func (s *Store) IsBehind() bool {
+// awaited returns the nodes whose records are still coming.
+func (s *Store) awaited() (nodes []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(slices.Collect(maps.Values(s.signs)), sign.owes)
+	for node, sign := range s.signs {
+		if sign.owes() {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
 }
+
+// awaitedByOthersLocked is awaited for those who pass their records on to us. We can have no contact of our own with such a node.
+func (s *Store) awaitedByOthersLocked() (nodes []string) {
+	for _, l := range s.links {
+		if time.Since(l.repliedAt) < holdPatience {
+			nodes = append(nodes, l.awaits...)
+		}
+	}
+	return slices.DeleteFunc(nodes, func(node string) bool { return node == s.node })
+}
+
+// IsBehind reports whether another load balancer has records that are still to come.
+func (s *Store) IsBehind() bool { return len(s.awaited()) > 0 }

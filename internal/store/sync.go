@@ -60,6 +60,7 @@ type message struct {
 	Lacks      bool `json:",omitempty"` // it has not joined, and has not reached all whom it knows
 
 	Unreached []unreached `json:",omitempty"` // only in a reply
+	Awaits    []string    `json:",omitempty"` // only in a reply: the nodes whose records are still coming to it
 	Size      int         `json:",omitempty"` // only in a call, see sizeOfReply
 
 	// A call for changes names a run, and has its changes up to Change. The reply has those up to its own Change.
@@ -164,6 +165,7 @@ type link struct {
 	isJoined   bool // it has said so in its last reply, and no call has failed since
 	lacks      bool // see message
 	unreached  []unreached
+	awaits     []string // see message
 	isEarlier  bool
 	inStep     bool // the last exchange was complete
 	isBusy     bool // Run is exchanging changes with it
@@ -236,7 +238,7 @@ func (s *Store) call(ctx context.Context, c Contact, l *link, m *message) (reply
 	isSelf := reply.Node == s.node && c.Path != Process
 	s.mu.Lock()
 	l.node, l.name, l.isSelf, l.isJoined, l.isEarlier = reply.Node, reply.Name, isSelf, reply.Joined && !isSelf, false
-	l.lacks, l.unreached, l.repliedAt = reply.Lacks, reply.Unreached, time.Now()
+	l.lacks, l.unreached, l.awaits, l.repliedAt = reply.Lacks, reply.Unreached, reply.Awaits, time.Now()
 	s.mu.Unlock()
 	if isSelf {
 		return nil, errSelf
@@ -405,7 +407,7 @@ func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, e
 	far, reply := from == Site, &message{}
 	s.sign(reply)
 	s.noteLife(m.Node)
-	reply.Unreached = s.unreachedAddresses(reply.Joined)
+	reply.Unreached, reply.Awaits = s.unreachedAddresses(reply.Joined), s.awaited()
 	if from == Peer { // it gets our list, and can reach some of them that we cannot
 		reply.Lacks = reply.Lacks && s.lacksContact()
 	}
