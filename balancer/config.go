@@ -67,7 +67,7 @@ type ClusterConfig struct {
 	MemberScheme Scheme `key:"member_scheme" words:"auto,same,http,https" default:"auto"`
 	// HTTP version that members speak; `h2` is HTTP/2, which [gRPC](https.md#grpc) needs
 	MemberProtocol MemberProtocol `key:"member_protocol" words:"http/1.1,h2" default:"http/1.1"`
-	// TLS between Jetway and members
+	// TLS between Jetway and members; a `unix:` member gets it only with `member_scheme: https`. A new certificate counts at once, even if it is not valid yet
 	MemberTLS MemberTLS `key:"member_tls"`
 	// false: each request gets a new connection to its member; only for http/1.1
 	NoKeepAlive bool `key:"member_keep_alive" words:"true,false"`

@@ -16,8 +16,9 @@ import (
 type affinity struct {
 	request *request
 	sessionState
-	ownScratch   *session.Scratch // see scratch
-	headerBuffer []byte           // buffer for changed headers
+	leftCookie   [session.CookieNameSuffixSize]byte // see noteLeaving; zero: none
+	ownScratch   *session.Scratch                   // see scratch
+	headerBuffer []byte                             // buffer for changed headers
 }
 
 type sessionState struct {
@@ -97,6 +98,19 @@ func (a *affinity) findSession(failOver bool) fault {
 		a.result = balancer.SessionInvalid
 	}
 	return noFault
+}
+
+// noteLeaving is for a request of a move that has no session in the old domain. If that has lost its member, the cookie of the new
+// domain deletes the old one. Otherwise the user would return with that member, and lose the new session.
+func (a *affinity) noteLeaving() {
+	if d := &a.request.decision; d.Cluster.Config.Affinity.Mode == balancer.AffinityCookie {
+		if d.View == nil { // so nobody has looked yet
+			a.findSession(true)
+		}
+		if a.memberLost {
+			a.leftCookie = a.cookieNameSuffix
+		}
+	}
 }
 
 // now is the time by which the member of a session is judged. The request can have waited since its start.

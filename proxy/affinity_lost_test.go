@@ -257,3 +257,20 @@ func TestModeChanges(t *testing.T) {
 	s.configure(true, s.on)
 	s.same(4, "/", own, first.member) // the earlier mode again, and the cookie is still valid
 }
+
+// TestCookiePathAtOwnHost: the browser does not have the path of the host's target.
+func TestCookiePathAtOwnHost(t *testing.T) {
+	f := func(owner, sent, path, want string) {
+		t.Helper()
+		r := &request{requestFacts: requestFacts{conn: new(clientConn), routing: balancer.Request{Owner: owner, SentPath: []byte(sent), Path: []byte(path)}}}
+		a := affinity{request: r, sessionState: sessionState{config: new(balancer.Affinity)}}
+		a.config.Cookie.Path = "/shop"
+		if got := string(a.appendAttributes(nil, 0)); !strings.HasPrefix(got, "; Path="+want+";") {
+			t.Errorf("%s at the host of %q: %q", sent, owner, got)
+		}
+	}
+	f("acme", "/cart", "/shop/cart", "/")
+	f("acme", "/shop/cart", "/shop/cart", "/shop")
+	f("acme", "/cart", "/cart", "/shop")
+	f("", "/cart", "/shop/cart", "/shop")
+}

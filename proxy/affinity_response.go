@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"jetway/balancer"
@@ -177,7 +178,14 @@ func (a *affinity) appendCookie(b []byte, e *balancer.Endpoint) []byte {
 	b = append(append(b, '-'), a.cookieNameSuffix[:]...)
 	b = append(b, '=')
 	b = a.config.Keyring.AppendCookieValue(b, a.scratch(), a.tenantID, e.Upstream.SessionMemberID(), a.request.startedAt)
-	return a.appendDeletions(a.appendAttributes(b, c.MaxAge))
+	if b = a.appendAttributes(b, c.MaxAge); a.leftCookie[0] != 0 && a.leftCookie != a.cookieNameSuffix {
+		b = a.appendDeletion(b, c.Name+"-"+string(a.leftCookie[:]))
+	}
+	return a.appendDeletions(b)
+}
+
+func (a *affinity) appendDeletion(b []byte, name string) []byte {
+	return a.appendAttributes(append(append(append(b, "Set-Cookie: "...), name...), "=; Max-Age=0"...), 0)
 }
 
 // appendDeletions appends headers that delete the client's oldest Jetway cookies, if it has too many.
@@ -198,7 +206,7 @@ func (a *affinity) appendDeletions(b []byte) []byte {
 	}
 	slices.SortStableFunc(others, func(x, y cookie) int { return cmp.Compare(x.issued, y.issued) }) // each client has its own order
 	for _, old := range others[:min(excess, len(others))] {
-		b = a.appendAttributes(append(append(append(b, "Set-Cookie: "...), old.name...), "=; Max-Age=0"...), 0)
+		b = a.appendDeletion(b, string(old.name))
 	}
 	return b
 }
@@ -206,7 +214,11 @@ func (a *affinity) appendDeletions(b []byte) []byte {
 // appendAttributes ends the header with a Jetway cookie. maxAge is 0 for none.
 func (a *affinity) appendAttributes(b []byte, maxAge time.Duration) []byte {
 	c := &a.config.Cookie
-	b = append(append(b, "; Path="...), c.Path...)
+	path := c.Path
+	if to := &a.request.routing; to.Owner != "" && !http1.IsBelow(to.SentPath, strings.TrimSuffix(path, "/")) && http1.IsBelow(to.Path, strings.TrimSuffix(path, "/")) {
+		path = "/" // the target of the own host has added it
+	}
+	b = append(append(b, "; Path="...), path...)
 	if c.IsForHost(a.request.head.Host) {
 		b = append(append(b, "; Domain="...), c.Domain...)
 	}

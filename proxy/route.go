@@ -78,6 +78,7 @@ func (x *exchange) route() (f fault) {
 		}
 	}
 	table := r.table
+	clear(r.affinity.leftCookie[:])
 	if x.routed = faultOf(reason); r.decision.IsMoving() && (reason == balancer.OK || reason == balancer.NoMember) {
 		x.routed = r.routeMove(table)
 	}
@@ -139,8 +140,11 @@ func (r *request) routeMove(table *balancer.Table) fault {
 		return d.View != nil && (r.affinity.findSession(table.FailOverEnabled() || isByRoute) != noFault || r.affinity.sessionEndpoint != nil ||
 			table.SiteOfSession(r.affinity.otherSite, now) != nil)
 	}
-	if d.MayStay(now) && hasSession() {
-		return noFault
+	if d.MayStay(now) {
+		if hasSession() {
+			return noFault
+		}
+		r.affinity.noteLeaving()
 	}
 	f := faultOf(d.FollowMove(&r.routing))
 	if d.HasBegun() || hasSession() {

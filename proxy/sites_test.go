@@ -227,6 +227,42 @@ func TestMoveKeepsSessionsOfOtherSites(t *testing.T) {
 	f("asia", "eu, next") // there is no such site, so this is a new session
 }
 
+// TestMoveEndsLostSession: otherwise the user returns to the old domain with its member, and loses the session in the new one.
+func TestMoveEndsLostSession(t *testing.T) {
+	t.Parallel()
+	ring := session.KeyringOf([]byte("secret"))
+	list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1}}, nil)
+	tenants, _ := tenant.NewResolver(tenant.Config{Identify: []tenant.Rule{{Path: "**/t/{tenant}/"}}}, list)
+	p := startSite(t, "eu", siteKey(t), ring, func(c *balancer.Config) {
+		next := c.Clusters[0]
+		next.Key.Domain, next.TenantRanges = "next", tenant.Ranges{}
+		next.Affinity.Keyring = ring.ForCluster("next/worker").ForSite("eu")
+		c.Tenants, c.Clusters, c.FailOver = tenants, append(c.Clusters, next), true
+	})
+	p.router.SetMove(balancer.Move{ID: 1, Tenant: "acme", From: "d", To: "next", Begun: true, StayTill: time.Now().Add(time.Hour)}, true)
+	scope, w := ring.ForCluster("d/worker").ForSite("eu"), new(session.Scratch)
+	suffix := scope.CookieNameSuffix(w, 1)
+	name, port := "JETWAY-"+string(suffix[:]), portOf(t, startMember(t, echoMember("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")))
+	cookie := name + "=" + string(scope.AppendCookieValue(nil, w, 1, session.MemberID("d", "m"), time.Now()))
+	f := func(cookie string, isDeleted bool, oldMembers ...string) {
+		t.Helper()
+		members := []balancer.Member{{ID: "n", Domain: "next", Host: "127.0.0.1", HTTP: port, Weight: 1}}
+		for _, id := range oldMembers {
+			members = append(members, balancer.Member{ID: id, Domain: "d", Host: "127.0.0.1", HTTP: port, Weight: 1})
+		}
+		p.router.SetMembers(members)
+		passChecks(p)
+		got := say(t, p.address, "GET /t/acme/ HTTP/1.1\r\nHost: a.test\r\nCookie: "+cookie+"\r\nConnection: close\r\n\r\n")
+		if !strings.HasPrefix(got, "HTTP/1.1 200") || strings.Contains(got, name+"=; Max-Age=0") != isDeleted {
+			t.Errorf("with %q: %q", oldMembers, got)
+		}
+	}
+	f(cookie, false, "m")
+	f(cookie, true, "other")
+	f(cookie, true)
+	f("a=b", false, "other")
+}
+
 // TestOtherSiteLacksChange: a site that was cut off serves no request for the former owner of a name, or in a former domain.
 func TestOtherSiteLacksChange(t *testing.T) {
 	t.Parallel()

@@ -106,16 +106,16 @@ func printSession(w io.Writer, v *admin.SessionView) {
 	case m != nil && m.GetsRequests:
 		say("member", "%s/%s, %s", m.Domain, m.ID, m.State)
 	case m != nil:
-		say("member", "%s/%s is %s (%s): the next request goes to another one", m.Domain, m.ID, m.State, m.Reason)
+		say("member", "%s/%s is %s (%s): the next request goes to another one, if fail_over allows it", m.Domain, m.ID, m.State, m.Reason)
 	case v.Result == "broken":
-		say("member", "gone: the next request goes to another one")
+		say("member", "gone: the next request goes to another one, if fail_over allows it")
 	}
 }
 
 func affinityLine(v *admin.SessionView) string {
 	switch {
 	case v.Mode == "source":
-		return "source: by client address, without a session"
+		return "source: by client address or header, without a session"
 	case v.Mode == string(balancer.AffinityCookie) && len(v.CookieNames) == 0:
 		return "cookie: Jetway sets none while there is only one member"
 	case len(v.CookieNames) == 0:
