@@ -217,7 +217,11 @@ groups:
           summary: "A tenant of {{ $labels.job }} has used up its quota"
           description: "jetway_tenant_refused_total and the access log name it."
       - alert: JetwayWebhookFails
-        expr: jetway_webhook_up == 0
+        # The second part is for a receiver that refuses only some events.
+        expr: |
+          jetway_webhook_up == 0
+            or min_over_time(jetway_webhook_waiting[1h]) > 0 and ignoring (result) increase(jetway_webhook_attempts_total{result="failed"}[20m]) > 0
+            or increase(jetway_webhook_dropped_total[1h]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -126,6 +126,18 @@ tests:
         eval_time: 5m
         exp_samples: [{labels: '{instance="lb1"}', value: 1}]
 
+  - name: a webhook refuses one event again and again; another one has failed once
+    interval: 1m
+    input_series:
+      - {series: 'jetway_webhook_waiting{receiver="a"}', values: 0 1x90}
+      - {series: 'jetway_webhook_attempts_total{receiver="a", result="failed"}', values: 0+0.1x91}
+      - {series: 'jetway_webhook_waiting{receiver="b"}', values: 0x60 1 0x30}
+      - {series: 'jetway_webhook_attempts_total{receiver="b", result="failed"}', values: 0x60 1x31}
+    promql_expr_test:
+      - expr: count by (receiver) (ALERTS{alertname="JetwayWebhookFails", alertstate="firing"})
+        eval_time: 79m
+        exp_samples: [{labels: '{receiver="a"}', value: 1}]
+
   - name: one of two installations is down, and so is another program
     interval: 1m
     input_series:
