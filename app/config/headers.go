@@ -60,7 +60,7 @@ func readHeaders(d *decoder, k *key, n *yaml.Node, field, _ any) {
 			case slices.ContainsFunc(l.named, func(n *yaml.Node) bool { return isSame(n.Value) }):
 				d.warn(name, "only this last value of the header "+quote(h.Name)+" counts", "each header once, with commas between its values")
 			}
-			own := regexp.MustCompile(`(?:^|[^$])(\{(?:tenant|tenant_id|plan|client|host|scheme|request_id)\})`).FindStringSubmatch(value.Value)
+			own := regexp.MustCompile(`(?:^|[^$])(\{(?:tenant|tenant_id|plan|client|host|scheme|request_id|method|uri|path|query|port|header_\w+)\})`).FindStringSubmatch(value.Value)
 			if text := foreignPlaceholderIn(value.Value); text != "" || own != nil && !strings.EqualFold(h.Name, "Link") { // a link can be a template
 				d.warn(value, "clients get this value as it is, because "+k.name+" has no placeholders", "a fixed text; the member can set such a header")
 			}
