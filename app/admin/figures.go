@@ -379,6 +379,12 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	v := UsageReport{SchemaVersion: SchemaVersion, Result: result, Warnings: result.LeftOut()}
+	for _, name := range slices.Sorted(maps.Keys(r.URL.Query())) {
+		if !slices.Contains([]string{"from", "to", "tenant", "records"}, name) {
+			v.Warnings = append(v.Warnings, "the parameter "+quote(name)+" is ignored; expected from, to, tenant or records")
+			break
+		}
+	}
 	if q.Tenant != nil && len(v.Sums)+len(v.Records)+v.Namesakes == 0 {
 		unknown, _ := s.unknownTenantWarningsIn(ctx, *q.Tenant, q, true)
 		v.Warnings = append(v.Warnings, unknown...)

@@ -149,11 +149,14 @@ func readForm(text string) url.Values {
 	return form
 }
 
-// checkFilters refuses a known parameter that is malformed. Without it, the response could have the bills of all tenants.
+// checkFilters refuses a known parameter that is malformed, and another word for the tenant. Without it, the response could have the bills of all tenants.
 func (r *route) checkFilters(raw string) error {
 	for pair := range strings.SplitSeq(raw, "&") {
 		given, _, _ := strings.Cut(pair, "=")
 		given, _ = url.QueryUnescape(given) // a malformed name is no known one
+		if indexOf(r.query, given) < 0 && indexOf(r.query, "tenant") >= 0 && meansTenant(given) {
+			return &order.FieldError{Field: given, Err: problem.UnknownParameter.Mark(fmt.Errorf("unknown query parameter %s; expected tenant=NAME", quote(given)))}
+		}
 		if name, _, isList := strings.Cut(given, "["); isList && indexOf(r.query, name) >= 0 {
 			return &order.FieldError{Field: name, Err: fmt.Errorf("parameter %s is a list; expected %s=VALUE", quote(name), name)}
 		}
@@ -165,6 +168,11 @@ func (r *route) checkFilters(raw string) error {
 		}
 	}
 	return nil
+}
+
+func meansTenant(parameter string) bool {
+	word := strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(parameter))
+	return slices.Contains([]string{"tenant", "tenants", "tenantid", "tenanttextid", "tenantname", "id", "name"}, word)
 }
 
 // isMeantAsJSON tells JSON, also broken JSON, from a form. curl calls both a form.

@@ -222,6 +222,9 @@ func giveState(c *Call, o orders.Order, s orders.State) (*OrderResult, error) {
 		if slices.Equal(before, ViewOrders(d.Book.Get(o.Tenant, o.TenantID), 0).States) && !c.isAnybodyCutOff() {
 			result.Notes = append(result.Notes, "nothing has changed, because the orders said so already")
 		}
+		if s.State == tenant.Active && (s.Message != "" || s.Status != 0) {
+			result.Notes = append(result.Notes, "the clients of an active tenant get no message and no status")
+		}
 		result.Notes = append(result.Notes, endedSuspensions(before, o.Service, s.State)...)
 		f := c.Router.Table().Tenants().Peek(o.Tenant)
 		if now := StandingOf(&f.Facts, d.Book.Of(f.Name(), o.TenantID)); f.State > s.State || f.Inactive || s.State == tenant.Active && o.Service == "" {
@@ -302,7 +305,7 @@ func addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 			then = tenant.Active.String()
 		}
 		if text, flag := in(s.Service); stateWords(own) != then {
-			add(Item{"state", r.Tenant, s.State + text, timeOf(own.Number), own.By, "jetway tenants state " + name + " " + then + flag, r.Tenant})
+			add(Item{"state", r.Tenant, s.State + text + s.quotedMessage(), timeOf(own.Number), own.By, "jetway tenants state " + name + " " + then + flag, r.Tenant})
 		}
 	}
 	for _, c := range t.CutoversOf(r.Encode()) {

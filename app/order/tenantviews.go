@@ -121,12 +121,16 @@ func StatesText(states []StateView) string {
 		if s.Service != "" {
 			text += " in service " + s.Service
 		}
-		if s.Message != "" {
-			text += fmt.Sprintf(" (%q)", s.Message)
-		}
-		parts = append(parts, text)
+		parts = append(parts, text+s.quotedMessage())
 	}
 	return strings.Join(parts, ", ")
+}
+
+func (s StateView) quotedMessage() string {
+	if s.Message == "" {
+		return ""
+	}
+	return fmt.Sprintf(" (%q)", s.Message)
 }
 
 // CheckTenantName is the check of a command whose only argument is a tenant.

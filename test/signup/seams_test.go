@@ -416,6 +416,23 @@ func TestRenameKeepsGuardOfName(t *testing.T) {
 	b.mustRun(t, "tenants", "set", "acme", "--name", "apex")
 }
 
+// TestBillOfOneIsNotThatOfAll: a script that reads the total would charge it to one tenant.
+func TestBillOfOneIsNotThatOfAll(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	for _, query := range []string{"tenant_id=1", "id=1", "tenantId=1", "Tenant=acme", "tenant[]=acme"} {
+		if r := b.call("GET", "/usage?"+query, ""); r.status != 422 {
+			t.Errorf("%s: %d %s", query, r.status, r.text)
+		}
+	}
+	contains(t, b.must(t, "GET", "/usage?month=2026-12", "").text, `is ignored`)
+	b.mustRun(t, "tenants", "add", "acme")
+	contains(t, b.must(t, "POST", "/tenants/acme/state?state=active&message=Overdue", "").text, "get no message")
+	b.mustRun(t, "tenants", "state", "acme", "suspended", "--message", "Invoice 18")
+	contains(t, b.mustRun(t, "orders"), `suspended ("Invoice 18")`)
+}
+
 func TestNullIDDeletesNobody(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
