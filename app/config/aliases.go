@@ -116,12 +116,14 @@ func (c *treeCheck) merge(n *yaml.Node) {
 	n.Content = slices.Concat(n.Content[:at], merged, n.Content[at+2:])
 }
 
-// removeAnchorHolders removes the top-level keys that begin with "x-" and have an anchor. As in the files of Docker Compose, they
-// are there only for their aliases. Tools that rewrite a file drop anchors, but a single value can be a header in the wrong column.
+// removeAnchorHolders removes the top-level keys that begin with "x-" and have an anchor. As in
+// the files of Docker Compose, they are there only for their aliases.
 func removeAnchorHolders(root *yaml.Node) {
 	for i := len(root.Content) - 2; i >= 0 && root.Kind == yaml.MappingNode; i -= 2 {
-		if strings.HasPrefix(root.Content[i].Value, "x-") && (root.Content[i+1].Anchor != "" || len(root.Content[i+1].Content) > 0) {
+		if strings.HasPrefix(root.Content[i].Value, "x-") && hasAnchor(root.Content[i+1]) {
 			root.Content = slices.Delete(root.Content, i, i+2)
 		}
 	}
 }
+
+func hasAnchor(n *yaml.Node) bool { return n.Anchor != "" || slices.ContainsFunc(n.Content, hasAnchor) }

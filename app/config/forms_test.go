@@ -36,7 +36,6 @@ func TestFormsOfTheFile(t *testing.T) {
 	}
 	want := effective(plain)
 	for _, content := range []string{"\ufeff" + plain, inUTF16(strings.ReplaceAll(plain, "\n", "\r\n")), strings.ReplaceAll(plain, "\n", "\r"), start + `
-x-without-anchor: {as: tools leave it}
 x-shared: [&small {body: 1MiB, tenant_rate: 1}, &five {tenant_rate: 5}]
 services:
   a: &a {hosts: [a.test], limits: &limits {<<: [*five, *small]}, domains: {x: &none {}}}
