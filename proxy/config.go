@@ -103,7 +103,8 @@ type TLSConfig struct {
 	// Jetway selects one by the server name (SNI) and by the keys that the client can use; the first is the default; can be empty if there is `loadbalancer.acme`
 	Certificates []certs.Certificate `key:"certificates"`
 	// PEM, CAs that sign client certificates; members get the subject as X-Client-Cert-Subject. With TLS 1.3, GnuTLS 3.7 (wget) may send no
-	// RSA certificate, so use ECDSA, and wolfSSL 5.5 must not resume sessions; empty: no client certificates
+	// RSA certificate, so use ECDSA, and wolfSSL 5.5 must not resume sessions. A certificate with an RSA-PSS key or a negative
+	// serial number fails the handshake, which only a metric counts; empty: no client certificates
 	ClientCAFile string `key:"client_ca_file" is:"file" check:"certificates"`
 	// text of that subject; rfc4514: in the order of the certificate; sorted: in the fixed order CN, OU, O, L, ST, C, with
 	// DC and e-mail in hexadecimal, so different subjects can look the same

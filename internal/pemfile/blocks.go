@@ -72,7 +72,7 @@ func parseBlocks(content string) (blocks []block, loose []int) {
 			switch line = after; {
 			case open == nil && (!hasMark || strings.Trim(before, " \t\"'\ufeff") != "" && verb != "END" || strings.HasPrefix(strings.TrimSpace(before), "#")):
 				line = "" // a description, or a block that is commented out
-				if !strings.HasPrefix(strings.TrimSpace(before), "#") && hasBase64(before+rest) {
+				if !strings.HasPrefix(strings.TrimSpace(before), "#") && hasBase64(before+rest) && !strings.Contains(before, "pin-sha256:") {
 					loose = append(loose, n)
 				}
 			case verb == "BEGIN":

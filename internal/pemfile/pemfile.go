@@ -50,6 +50,7 @@ func ReadAuthorities(path string) (pool *x509.CertPool, notes []*Error, err erro
 		return nil, nil, err
 	}
 	pool = x509.NewCertPool()
+	var unfit []*Error
 	for _, b := range blocks {
 		c, err := x509.ParseCertificate(b.der)
 		switch {
@@ -60,13 +61,16 @@ func ReadAuthorities(path string) (pool *x509.CertPool, notes []*Error, err erro
 		case err != nil:
 			notes = append(notes, unused(path, &b, err.Error()))
 		default:
-			pool.AddCert(c)
+			if pool.AddCert(c); c.PublicKey == nil || len(c.UnhandledCriticalExtensions) > 0 {
+				unfit = append(unfit, &Error{path, problem.New(fmt.Sprintf("has a block %s that can verify nothing, because of its key or a critical extension", &b),
+					"a key of plain RSA, ECDSA or Ed25519, and no constraint by directory names")})
+			}
 		}
 	}
 	if len(notes) == len(blocks) {
 		return nil, nil, noCertificate(path, blocks)
 	}
-	return pool, notes, nil
+	return pool, append(notes, unfit...), nil
 }
 
 // HashAuthorities returns a short hash of each certificate in such a file; nil: it cannot be read.
@@ -91,6 +95,8 @@ func noCertificate(path string, blocks []block) error {
 		}
 	case b.kind == "PKCS7":
 		return &Error{path, convertible(path, "is PKCS #7 (.p7b)", "openssl pkcs7 -print_certs -in FILE -out NEW")}
+	case b.kind == "TRUSTED CERTIFICATE" && len(blocks) > 1: // x509 would keep only the first
+		return &Error{path, convertible(path, "has certificates with trust settings of OpenSSL", "openssl storeutl -certs -out NEW FILE")}
 	case b.kind == "TRUSTED CERTIFICATE":
 		return &Error{path, convertible(path, "has a certificate with trust settings of OpenSSL", "openssl x509 -in FILE -out NEW")}
 	}

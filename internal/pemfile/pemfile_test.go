@@ -190,6 +190,19 @@ func TestReadAuthorities(t *testing.T) {
 	f(a.pem+"old: "+b.pem, 1, a)
 }
 
+func TestAuthorityThatVerifiesNothing(t *testing.T) {
+	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	ca := &x509.Certificate{IsCA: true, BasicConstraintsValid: true, ExtraExtensions: []pkix.Extension{{Id: []int{1, 2, 3}, Critical: true}}}
+	der, _ := x509.CreateCertificate(rand.Reader, ca, ca, key.Public(), key)
+	path := filepath.Join(t.TempDir(), "ca.pem")
+	if _, notes, err := ReadAuthorities(write(t, path, encode(certificateKind, der))); err != nil || len(notes) != 1 || !strings.Contains(notes[0].Error(), "can verify nothing") {
+		t.Errorf("%v, %v", notes, err)
+	}
+	if _, _, err := ReadAuthorities(write(t, path, strings.Repeat(encode("TRUSTED CERTIFICATE", der), 2))); !strings.Contains(err.Error(), "storeutl") {
+		t.Errorf("the command would lose one: %v", err)
+	}
+}
+
 func TestWhyGoRefusesCertificate(t *testing.T) {
 	_, err := ReadLeaves(write(t, filepath.Join(t.TempDir(), "cert"), encode("CERTIFICATE", []byte{0x30, 0})))
 	if err == nil || !strings.Contains(err.Error(), "x509: malformed") {
