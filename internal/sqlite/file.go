@@ -135,9 +135,9 @@ func readOnce(path string, read func(*File) error) error {
 		return errors.New("it is no SQLite database, or it is encrypted")
 	}
 	// With a journal in memory or none, only the lock shows a transaction. But locking_mode=EXCLUSIVE holds it for ever. That
-	// keeps its journal, and a commit ends there.
+	// keeps its journal, and a commit ends there, except that the file can then shrink.
 	journal, err := os.Stat(beside(path, "-journal"))
-	if hasLog, hasEnded := h[18] == 2, err == nil && !journal.ModTime().Before(info.ModTime()); !hasLog && !hasEnded && isLockedForWriting(f.main) {
+	if hasLog, hasEnded := h[18] == 2, err == nil && info.ModTime().Sub(journal.ModTime()) < time.Second; !hasLog && !hasEnded && isLockedForWriting(f.main) {
 		return errChanging
 	}
 	if f.pageSize = int(binary.BigEndian.Uint16(h[16:])); f.pageSize == 1 {
