@@ -16,9 +16,9 @@ import (
 type affinity struct {
 	request *request
 	sessionState
-	leftCookie   [session.CookieNameSuffixSize]byte // see noteLeaving; zero: none
-	ownScratch   *session.Scratch                   // see scratch
-	headerBuffer []byte                             // buffer for changed headers
+	left         leftSession
+	ownScratch   *session.Scratch // see scratch
+	headerBuffer []byte           // buffer for changed headers
 }
 
 type sessionState struct {
@@ -100,15 +100,21 @@ func (a *affinity) findSession(failOver bool) fault {
 	return noFault
 }
 
-// noteLeaving is for a request of a move that has no session in the old domain. If that has lost its member, the cookie of the new
-// domain deletes the old one. Otherwise the user would return with that member, and lose the new session.
+// leftSession is one that has lost its member during a move.
+type leftSession struct {
+	cluster  *balancer.Cluster
+	deletion []byte // the header for its cookie
+}
+
+// noteLeaving is for a request of a move that has no session in the old domain. If that has lost its member, a response of the new
+// domain deletes the old cookie. Otherwise the user would return with that member, and lose the new session.
 func (a *affinity) noteLeaving() {
 	if d := &a.request.decision; d.Cluster.Config.Affinity.Mode == balancer.AffinityCookie {
 		if d.View == nil { // so nobody has looked yet
 			a.findSession(true)
 		}
 		if a.memberLost {
-			a.leftCookie = a.cookieNameSuffix
+			a.left = leftSession{d.Cluster, a.appendDeletion(nil, a.config.Cookie.Name+"-"+string(a.cookieNameSuffix[:]))}
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/balancer/session"
+	"jetway/tenant"
 )
 
 // without removes some members.
@@ -260,17 +261,18 @@ func TestModeChanges(t *testing.T) {
 
 // TestCookiePathAtOwnHost: the browser does not have the path of the host's target.
 func TestCookiePathAtOwnHost(t *testing.T) {
-	f := func(owner, sent, path, want string) {
+	f := func(own *tenant.OwnHost, want string) {
 		t.Helper()
-		r := &request{requestFacts: requestFacts{conn: new(clientConn), routing: balancer.Request{Owner: owner, SentPath: []byte(sent), Path: []byte(path)}}}
+		r := &request{requestFacts: requestFacts{conn: new(clientConn)}}
+		r.ownHost.OwnHost = own
 		a := affinity{request: r, sessionState: sessionState{config: new(balancer.Affinity)}}
 		a.config.Cookie.Path = "/shop"
 		if got := string(a.appendAttributes(nil, 0)); !strings.HasPrefix(got, "; Path="+want+";") {
-			t.Errorf("%s at the host of %q: %q", sent, owner, got)
+			t.Errorf("%+v: %q", own, got)
 		}
 	}
-	f("acme", "/cart", "/shop/cart", "/")
-	f("acme", "/shop/cart", "/shop/cart", "/shop")
-	f("acme", "/cart", "/cart", "/shop")
-	f("", "/cart", "/shop/cart", "/shop")
+	f(nil, "/shop")
+	for target, want := range map[string]string{"/shop": "/", "/shop/acme": "/", "": "/shop", "/blog": "/shop"} {
+		f(&tenant.OwnHost{Path: target}, want)
+	}
 }

@@ -178,10 +178,7 @@ func (a *affinity) appendCookie(b []byte, e *balancer.Endpoint) []byte {
 	b = append(append(b, '-'), a.cookieNameSuffix[:]...)
 	b = append(b, '=')
 	b = a.config.Keyring.AppendCookieValue(b, a.scratch(), a.tenantID, e.Upstream.SessionMemberID(), a.request.startedAt)
-	if b = a.appendAttributes(b, c.MaxAge); a.leftCookie[0] != 0 && a.leftCookie != a.cookieNameSuffix {
-		b = a.appendDeletion(b, c.Name+"-"+string(a.leftCookie[:]))
-	}
-	return a.appendDeletions(b)
+	return a.appendDeletions(a.appendAttributes(b, c.MaxAge))
 }
 
 func (a *affinity) appendDeletion(b []byte, name string) []byte {
@@ -215,8 +212,8 @@ func (a *affinity) appendDeletions(b []byte) []byte {
 func (a *affinity) appendAttributes(b []byte, maxAge time.Duration) []byte {
 	c := &a.config.Cookie
 	path := c.Path
-	if to := &a.request.routing; to.Owner != "" && !http1.IsBelow(to.SentPath, strings.TrimSuffix(path, "/")) && http1.IsBelow(to.Path, strings.TrimSuffix(path, "/")) {
-		path = "/" // the target of the own host has added it
+	if own := a.request.ownHost.OwnHost; own != nil && own.Path != "" && (strings.HasPrefix(path+"/", own.Path+"/") || strings.HasPrefix(own.Path+"/", path)) {
+		path = "/" // the browser does not have the path of the host's target
 	}
 	b = append(append(b, "; Path="...), path...)
 	if c.IsForHost(a.request.head.Host) {

@@ -40,6 +40,9 @@ func (r *request) addCookies(h *http1.Response, e *balancer.Endpoint, sticky boo
 	if sticky && s.config.Mode == balancer.AffinityCookie && s.mustSetCookie {
 		buf = s.appendCookie(buf, e)
 	}
+	if s.left.cluster != nil && e != nil && s.left.cluster != r.decision.Cluster {
+		buf = append(buf, s.left.deletion...)
+	}
 	if r.routing.WantsPage {
 		buf = r.appendVersion(buf)
 	}

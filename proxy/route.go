@@ -78,7 +78,7 @@ func (x *exchange) route() (f fault) {
 		}
 	}
 	table := r.table
-	clear(r.affinity.leftCookie[:])
+	r.affinity.left = leftSession{}
 	if x.routed = faultOf(reason); r.decision.IsMoving() && (reason == balancer.OK || reason == balancer.NoMember) {
 		x.routed = r.routeMove(table)
 	}

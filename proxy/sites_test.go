@@ -237,6 +237,7 @@ func TestMoveEndsLostSession(t *testing.T) {
 		next := c.Clusters[0]
 		next.Key.Domain, next.TenantRanges = "next", tenant.Ranges{}
 		next.Affinity.Keyring = ring.ForCluster("next/worker").ForSite("eu")
+		next.Affinity.Cookie.Name = "NEXT"
 		c.Tenants, c.Clusters, c.FailOver = tenants, append(c.Clusters, next), true
 	})
 	p.router.SetMove(balancer.Move{ID: 1, Tenant: "acme", From: "d", To: "next", Begun: true, StayTill: time.Now().Add(time.Hour)}, true)
