@@ -1,8 +1,8 @@
 package files
 
 import (
-	"maps"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"time"

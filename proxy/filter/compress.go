@@ -217,7 +217,7 @@ func (e *encoding) begin(x *Exchange) {
 
 // mayChange reports whether the member allows another encoding of the body.
 func mayChange(h *http1.Response) bool {
-	for _, name := range digestFields {
+	for _, name := range digestFields() {
 		if _, next := h.Field(name, 0); next >= 0 || hasItem(&h.Header, "trailer", name) {
 			return false
 		}

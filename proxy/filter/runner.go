@@ -225,14 +225,16 @@ func (r *Runner) NoteTrailers(body *http1.Body) {
 	if v := r.visit(); v != nil {
 		v.NoteTrailers()
 	}
-	for i := 0; r.resized && i < len(digestFields); i++ {
-		for has := true; has; {
-			_, has = body.CutTrailer(digestFields[i])
+	for _, name := range digestFields() {
+		for has := r.resized; has; {
+			_, has = body.CutTrailer(name)
 		}
 	}
 }
 
-var digestFields = [...]string{"content-digest", "repr-digest", "digest", "content-md5"}
+func digestFields() [4]string {
+	return [...]string{"content-digest", "repr-digest", "digest", "content-md5"}
+}
 
 // ReplacesBody reports whether the client gets a page, whatever the body of the response is.
 func (r *Runner) ReplacesBody() (is bool) {
