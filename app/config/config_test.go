@@ -601,3 +601,11 @@ func TestCredentialsOfJetway(t *testing.T) {
 	f("aws: [{region: eu-central-1}], ", true)
 	f("aws: [{region: eu-central-1, access_key: a, secret_key: b}], ", false)
 }
+
+func TestErrorShowsNoPartOfSecretHeader(t *testing.T) {
+	_, err := Parse("f", []byte(`services: {app: {hosts: [app.test], members: ["10.0.0.1:80"], request_headers: {X-Api-Key: "${V}"}}}`),
+		func(string) (string, bool) { return "ab{Zq9}cd", true })
+	if err == nil || strings.Contains(err.Error(), "Zq9") || !strings.Contains(err.Error(), "${V}") {
+		t.Error(err)
+	}
+}

@@ -162,7 +162,10 @@ func (l *headerList) read(name, value *yaml.Node, add bool) (h filter.Header, ok
 
 func (l *headerList) check(h filter.Header, at *yaml.Node) bool {
 	if c, ok := l.field.(interface{ Check(filter.Header) error }); ok {
-		if err := c.Check(h); err != nil {
+		if err := c.Check(h); err != nil && h.Value != "" && isSecretHeader(h.Name) && strings.Contains(at.Value, "${") {
+			l.problem(at, "the value of "+onlyVariables(at.Value)+" has a word in braces that is no placeholder", "a secret without braces, or two braces for each")
+			return false
+		} else if err != nil {
 			l.problem(at, problem.Of(err).What, problem.Of(err).Want)
 			return false
 		}

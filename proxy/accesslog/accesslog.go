@@ -26,7 +26,7 @@ type Config struct {
 	// a file or named pipe, `-` for standard output; empty: no access log; SIGUSR1 opens it again
 	Path string `key:"path" is:"file" check:"log"`
 	// json: one object per line, times in seconds; text: like the Common Log Format with more fields, times in
-	// milliseconds
+	// milliseconds; `t_connect` and `t_response` are of the last attempt, and 0 if that did not get so far
 	Format Format `key:"format" words:"json,text" default:"json"`
 	// log one request out of this many
 	SampleEvery int `key:"sample" default:"1" min:"1" max:"1000000"`

@@ -426,6 +426,7 @@ func TestBillOfOneIsNotThatOfAll(t *testing.T) {
 			t.Errorf("%s: %d %s", query, r.status, r.text)
 		}
 	}
+	contains(t, b.call("GET", "/figures?tenant=acme", "").text, "expected tenants=NAME")
 	contains(t, b.must(t, "GET", "/usage?month=2026-12", "").text, `is ignored`)
 	b.mustRun(t, "tenants", "add", "acme")
 	contains(t, b.must(t, "POST", "/tenants/acme/state?state=active&message=Overdue", "").text, "get no message")
