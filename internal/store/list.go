@@ -158,7 +158,7 @@ func (s *Store) replaceNamesakes(b Balancer, isNew bool, listed []Balancer) {
 		if other.Name != b.Name || other.Node == b.Node || other.Node == s.node {
 			continue
 		}
-		isPeer := other.Address != "" || slices.ContainsFunc(s.contacts(), func(c Contact) bool { return c.Path == Peer })
+		isPeer := other.Address != "" || slices.ContainsFunc(s.contacts(), func(c Contact) bool { return c.Path == Peer && !c.IsSelf })
 		needsAddress := !isNew || isPeer && other.Folder != "" && other.Pod == ""
 		if needsAddress && (other.Address != b.Address || b.Address == "") {
 			continue

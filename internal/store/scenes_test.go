@@ -308,3 +308,22 @@ func TestWhatIsKeptReplacesNoOrder(t *testing.T) {
 		wantEverywhere(t, w, "newer")
 	})
 }
+
+// TestOnlyLoadBalancerOfSiteLosesFolder: its contact with itself is no peer, so its name is enough to replace it.
+func TestOnlyLoadBalancerOfSiteLosesFolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := storetest.New(t, 1, func(*storetest.Process) {})
+		a, b := w.Add("a", "eu", "a", "b"), w.Add("b", "us", "a", "b")
+		a.HasNoAddress, b.HasNoAddress = true, true
+		s := w.Start(a).Store
+		w.Start(b)
+		time.Sleep(10 * time.Second)
+		w.Crash(b)
+		b.Folder = storetest.NewFolder()
+		w.Start(b)
+		time.Sleep(10 * time.Second)
+		if r := s.Ask(t.Context(), store.Question{}); len(r.Answers) != 2 || len(r.Silent) > 0 {
+			t.Errorf("%d answers; silent: %s", len(r.Answers), r.Silence())
+		}
+	})
+}

@@ -42,17 +42,18 @@ type World struct {
 
 // Host is a machine or a pod.
 type Host struct {
-	Name, Site string
-	CannotCall bool     // its calls hang, but it answers those of others
-	ListedAs   string   // its name on the list, where Name stays its address; empty: Name
-	Peers      []string // names of the hosts that its configuration has
-	Pod        string   // empty: it is none
-	IsAlone    bool     // its configuration has neither peers nor sites
-	Folder     *Folder
-	Process    *Process      // nil: it is down
-	Skew       time.Duration // of its clock
-	Cut        map[*Host]bool
-	Log        zerolog.Logger // of the processes that start
+	Name, Site   string
+	HasNoAddress bool     // as without peers
+	CannotCall   bool     // its calls hang, but it answers those of others
+	ListedAs     string   // its name on the list, where Name stays its address; empty: Name
+	Peers        []string // names of the hosts that its configuration has
+	Pod          string   // empty: it is none
+	IsAlone      bool     // its configuration has neither peers nor sites
+	Folder       *Folder
+	Process      *Process      // nil: it is down
+	Skew         time.Duration // of its clock
+	Cut          map[*Host]bool
+	Log          zerolog.Logger // of the processes that start
 }
 
 // Folder is what survives a crash.
@@ -157,6 +158,9 @@ func (w *World) start(h *Host, continues bool) *Process {
 	p := &Process{AfterMerge: func() {}, OnReturn: func() {}, Host: h, Node: h.Name + "-" + h.Folder.Digits, world: w, folder: h.Folder}
 	hasDatabase := w.Database != nil
 	self := store.Balancer{Node: p.Node, Name: cmp.Or(h.ListedAs, h.Name), Site: h.Site, Address: h.Name, Pod: h.Pod} // a crashed process can still ask when the host is renamed
+	if h.HasNoAddress {
+		self.Address = ""
+	}
 	w.Unlock()
 	p.Ctx, p.end = context.WithCancel(w.ctx)
 	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, OnReturn: func() { p.OnReturn() }, Network: p, HasOthers: !h.IsAlone, Continues: continues, Log: h.Log,
