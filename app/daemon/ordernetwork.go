@@ -63,7 +63,7 @@ func (k *orderKeeper) Call(ctx context.Context, to store.Contact, m []byte) (rep
 		reply, err = k.lb.mesh.Call(ctx, to, standby.StoreQuestionOfProcess, m)
 	default:
 		var whole *bridge.SiteMessage
-		if whole, err = k.callSite(ctx, to.Address, &bridge.SiteMessage{Store: m, Sum: k.bridge.Sum()}); err == nil && whole.Store == nil {
+		if whole, err = k.callSiteAt(ctx, to, &bridge.SiteMessage{Store: m, Sum: k.bridge.Sum()}); err == nil && whole.Store == nil {
 			err = standby.ErrOlderPeer
 		} else if err == nil {
 			reply = whole.Store
@@ -81,7 +81,28 @@ func (k *orderKeeper) AskEarlier(ctx context.Context, to store.Contact, q store.
 }
 
 func (k *orderKeeper) callSite(ctx context.Context, address string, m *bridge.SiteMessage) (*bridge.SiteMessage, error) {
-	c, err := k.lb.server.CallSite(ctx, address)
+	return k.callSiteAt(ctx, store.Contact{Address: address}, m)
+}
+
+// slowReader calls onSlow for each piece that arrives over a second after the first.
+type slowReader struct {
+	io.Reader
+	onSlow  func()
+	firstAt time.Time
+}
+
+func (r *slowReader) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
+	if r.firstAt.IsZero() {
+		r.firstAt = time.Now()
+	} else if n > 0 && time.Since(r.firstAt) > time.Second {
+		r.onSlow()
+	}
+	return n, err
+}
+
+func (k *orderKeeper) callSiteAt(ctx context.Context, to store.Contact, m *bridge.SiteMessage) (*bridge.SiteMessage, error) {
+	c, err := k.lb.server.CallSite(ctx, to.Address)
 	if err != nil {
 		return nil, errors.New("it cannot be reached: " + err.Error())
 	}
@@ -92,7 +113,8 @@ func (k *orderKeeper) callSite(ctx context.Context, address string, m *bridge.Si
 	reply := &bridge.SiteMessage{}
 	// After the empty line, release 0.2.0 responds at once that this is no HTTP.
 	if _, err = c.Write(append(text, "\r\n\r\n"...)); err == nil {
-		err = json.NewDecoder(io.LimitReader(c, siteCallSizeMax)).Decode(reply)
+		in := &slowReader{Reader: c, onSlow: func() { k.Store.NoteSlowReply(to) }}
+		err = json.NewDecoder(io.LimitReader(in, siteCallSizeMax)).Decode(reply)
 	}
 	if _, isHTTP := errors.AsType[*json.SyntaxError](err); isHTTP {
 		return nil, errors.New(standby.ErrOlderPeer.Error())

@@ -20,6 +20,13 @@ func (s sign) owes() bool { return s.hasMore && time.Since(s.at) < holdPatience 
 // noteLife follows any message of a node.
 func (s *Store) noteLife(node string) { s.changeSign(node, func(*sign) {}) }
 
+// NoteSlowReply is for a Network, while a reply is arriving that takes long. So a narrow link does not count as a broken one.
+func (s *Store) NoteSlowReply(from Contact) {
+	if from.Node != "" {
+		s.changeSign(from.Node, func(next *sign) { next.hasMore = true })
+	}
+}
+
 // noteReply follows a reply whose records are merged. Its call has begun at a time.
 func (s *Store) noteReply(node string, hasMore bool, began time.Time) {
 	s.changeSign(node, func(next *sign) { next.take(hasMore, began) })
