@@ -49,10 +49,10 @@ func (s *Store) preview(ctx context.Context, w *wanted, since time.Time) (coming
 				reply := s.previewAt(ctx, c, l, w, since, until)
 				s.mu.Lock()
 				defer s.mu.Unlock()
-				if node := cmp.Or(c.Node, l.node); reply == nil {
-					l.previewFailedAt, hasAnswered[node] = time.Now(), hasAnswered[node]
+				node := cmp.Or(c.Node, l.node)
+				if hasAnswered[node] = hasAnswered[node] || reply != nil; reply == nil {
+					l.previewFailedAt = time.Now()
 				} else {
-					hasAnswered[node] = true
 					decodeRecords(reply.records, func(_ []byte, _ Reach, r Record) { coming = append(coming, r) }) // the copy reports an error
 				}
 			})
