@@ -1,9 +1,11 @@
 package proxy
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
+	"errors"
 	"net/url"
 	"strings"
 	"time"
@@ -54,6 +56,19 @@ func newClientCert(c *x509.Certificate, sorted bool) *clientCert {
 		text = ""
 	}
 	return &clientCert{subject: text, der: c.Raw}
+}
+
+// logRefusedCert says why a handshake has failed, if that is the client's certificate. The client learns only that it is bad.
+func (c *clientConn) logRefusedCert(st *listenerState, err error) {
+	refused, is := errors.AsType[*tls.CertificateVerificationError](err)
+	if !is {
+		return
+	}
+	if e := c.server.refusedCertLogs.warn(&c.server.log); e != nil {
+		shown := refused.UnverifiedCertificates[0]
+		e.Str("listener", st.Name).Str("client", c.addrText).Str("subject", escapeLine([]byte(subject.Of(shown)))).
+			Str("issuer", escapeLine([]byte(shown.Issuer.String()))).Str("error", escapeLine([]byte(refused.Err.Error()))).Msg("refused the certificate of a client")
+	}
 }
 
 // clientCert returns the certificate that the client has shown to the first site.

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"jetway/balancer"
 	"jetway/proxy/certs"
 	"jetway/proxy/http2"
@@ -197,3 +199,25 @@ type fixedState struct {
 }
 
 func (f fixedState) State() http2.State { return f.state }
+
+func TestRefusedCertificateIsLogged(t *testing.T) {
+	t.Parallel()
+	own, other := newTestCert(t, "a.test"), newTestCert(t, "b.test")
+	var logged strings.Builder
+	st := &listenerState{}
+	client := startMember(t, func(c net.Conn) { // only TLS cares which side has dialed
+		io.ReadAll(tls.Client(c, &tls.Config{RootCAs: own.pool, ServerName: "a.test",
+			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &other.Certificate, nil }}))
+	})
+	c := &clientConn{server: &Server{log: zerolog.New(&logged)}, addrText: "192.0.2.1"}
+	for range 2 * failureLogsMax {
+		near := dial(t, client)
+		server := &tls.Config{Certificates: []tls.Certificate{own.Certificate}, ClientCAs: own.pool, ClientAuth: tls.VerifyClientCertIfGiven}
+		c.logRefusedCert(st, tls.Server(near, server).Handshake())
+		c.logRefusedCert(st, io.EOF)
+		near.Close()
+	}
+	if got := logged.String(); strings.Count(got, "unknown authority") != failureLogsMax || strings.Count(got, "\n") != failureLogsMax || !strings.Contains(got, "192.0.2.1") {
+		t.Errorf("logged %s", got)
+	}
+}

@@ -297,6 +297,7 @@ func (c *clientConn) handshake(st *listenerState, ahead []byte) bool {
 	tc := tls.Server(hello, st.tls)
 	if err := tc.Handshake(); err != nil {
 		c.server.stats.handshakeErrors.Add(1)
+		c.logRefusedCert(st, err)
 		return false
 	}
 	hello.done()

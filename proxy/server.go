@@ -89,6 +89,7 @@ type Server struct {
 	onSiteCall          func(net.Conn) // see OnSiteCall; nil: none
 	queues              requestQueues
 	failureLogsPerFault [faultCount]failureLogLimiter
+	refusedCertLogs     failureLogLimiter
 	memory              memoryBudget
 	memoryGroup         *cgroup.Group
 	uploads             uploadCounts
