@@ -75,6 +75,17 @@ func (k *orderKeeper) Call(ctx context.Context, to store.Contact, m []byte) (rep
 	return reply, err
 }
 
+// absentPeers returns the listed nodes of this site that do not respond. One with a database need not be a peer.
+func (k *orderKeeper) absentPeers() (nodes []string) {
+	site := k.lb.reloader.current.Load().Proxy.Site
+	for _, b := range k.Store.Standings() {
+		if b.IsListed && !b.IsConnected && b.Site == site && (b.IsConfigured || !b.HasDatabase) {
+			nodes = append(nodes, b.Node)
+		}
+	}
+	return nodes
+}
+
 // AskEarlier implements store.Network.
 func (k *orderKeeper) AskEarlier(ctx context.Context, to store.Contact, q store.Question) ([]store.Answer, error) {
 	return k.bridge.Ask(ctx, to, q)

@@ -1,12 +1,14 @@
 package standby
 
 import (
+	"slices"
+
 	"jetway/internal/metrics"
 )
 
 // Metrics returns the metrics of the connections to the peers and of the virtual
-// address.
-func (a *Address) Metrics() metrics.Collector {
+// address. absent returns the nodes that the store awaits as peers, because the Mesh knows only those that it has met.
+func (a *Address) Metrics(absent func() []string) metrics.Collector {
 	m := a.mesh
 	each := func(value func(v *PeerView, send metrics.Send)) func([]PeerView, metrics.Send) {
 		return func(all []PeerView, send metrics.Send) {
@@ -31,7 +33,16 @@ func (a *Address) Metrics() metrics.Collector {
 			}
 		}),
 		metrics.Gauge("standby_config_behind", "1 if a peer that is connected has a newer configuration.", func(all []PeerView) float64 { return metrics.Bool(WithNewerConfig(all) != "") }),
-		gauge("peer_up", "1 if the peer is connected.", func(v *PeerView) float64 { return metrics.Bool(v.Connected) }),
+		metrics.Gauges("peer_up{peer}", "1 if the peer is connected.", func(all []PeerView, send metrics.Send) {
+			for i := range all {
+				send(metrics.Bool(all[i].Connected), all[i].NodeID)
+			}
+			for _, node := range absent() {
+				if !slices.ContainsFunc(all, func(v PeerView) bool { return StableNode(v.NodeID) == node }) {
+					send(0, node)
+				}
+			}
+		}),
 		gauge("peer_active", "1 if the peer holds the virtual address.", func(v *PeerView) float64 { return metrics.Bool(v.Active) }),
 		gauge("peer_same_config", "1 if the configuration of the peer is the same.", func(v *PeerView) float64 { return metrics.Bool(v.SameConfig) }),
 		gauge("peer_send_lag_seconds", "How late the peer receives changes from this Jetway.", func(v *PeerView) float64 { return v.SendLag }),
