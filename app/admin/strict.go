@@ -154,7 +154,7 @@ func (r *route) checkFilters(raw string) error {
 	for pair := range strings.SplitSeq(raw, "&") {
 		given, _, _ := strings.Cut(pair, "=")
 		given, _ = url.QueryUnescape(given) // a malformed name is no known one
-		if i := max(indexOf(r.query, "tenant"), indexOf(r.query, "tenants")); i >= 0 && indexOf(r.query, given) < 0 && meansTenant(given) && !strings.HasSuffix(pair, "=") {
+		if i := max(indexOf(r.query, "tenant"), indexOf(r.query, "tenants"), indexOf(r.query, "search")); i >= 0 && indexOf(r.query, given) < 0 && meansTenant(given) && !strings.HasSuffix(pair, "=") {
 			return &order.FieldError{Field: given, Err: problem.UnknownParameter.Mark(fmt.Errorf("unknown query parameter %s; expected %s=NAME", quote(given), r.query[i].Name))}
 		}
 		if name, _, isList := strings.Cut(given, "["); isList && indexOf(r.query, name) >= 0 {

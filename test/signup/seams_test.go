@@ -427,6 +427,9 @@ func TestBillOfOneIsNotThatOfAll(t *testing.T) {
 		}
 	}
 	contains(t, b.call("GET", "/figures?tenant=acme", "").text, "expected tenants=NAME")
+	if r := b.call("GET", "/tenants?name=acme", ""); r.status != 422 {
+		t.Errorf("list: %d %s", r.status, r.text)
+	}
 	contains(t, b.must(t, "GET", "/usage?month=2026-12", "").text, `is ignored`)
 	b.mustRun(t, "tenants", "add", "acme")
 	contains(t, b.must(t, "POST", "/tenants/acme/state?state=active&message=Overdue", "").text, "get no message")
