@@ -66,3 +66,15 @@ func TestUnusableUserIsAWarning(t *testing.T) {
 		t.Errorf("the warnings are %s", got)
 	}
 }
+
+func TestJSONWithEmoji(t *testing.T) {
+	root, problems, _ := parseTreeOfAnySize("f", []byte(`["\ud83d\uDE00 \u00e9", "\\ud83d\\ude00", "\\\ud83d\ude00"]`), "")
+	if problems != nil {
+		t.Fatal(problems)
+	}
+	for i, want := range []string{"😀 é", `\ud83d\ude00`, `\😀`} {
+		if got := root.Content[i].Value; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -43,7 +44,7 @@ func parseTreeOfAnySize(file string, data []byte, expectedContent string) (_ *ya
 		p.File = file
 		return nil, Problems{p}, nil
 	}
-	root, p := parseDocument(data, expectedContent)
+	root, p := parseDocument(joinSurrogates(data), expectedContent)
 	if root == nil {
 		p.File = file
 		return nil, Problems{p}, nil
@@ -109,6 +110,19 @@ func IsFromWSO2(data []byte) bool {
 func printable(r rune) bool {
 	return r == '\t' || r == '\n' || r == '\r' || r == '\u0085' ||
 		r >= ' ' && r <= '~' || r >= '\u00a0' && r != '\ufeff' && r != '\ufffe' && r != '\uffff'
+}
+
+// joinSurrogates replaces the two escapes that JSON has for a character such as an emoji by the one of YAML, whose parser refuses them.
+func joinSurrogates(data []byte) []byte {
+	if !bytes.Contains(data, []byte(`\u`)) || !json.Valid(data) {
+		return data
+	}
+	escape := regexp.MustCompile(`\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..`)
+	return escape.ReplaceAllFunc(data, func(found []byte) []byte {
+		var s string
+		json.Unmarshal([]byte(`"`+string(found)+`"`), &s) // the whole is valid
+		return fmt.Appendf(nil, `\U%08x`, []rune(s)[0])
+	})
 }
 
 // parseDocument returns the root of the only document. If it returns nil, the
