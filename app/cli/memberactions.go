@@ -62,6 +62,9 @@ func memberActionCommand(c *cobra.Command, verb string, members func(args []stri
 		}
 		command.SurviveClosedPipes()
 		for _, id := range ids {
+			if _, address, hasScheme := strings.Cut(id, "://"); hasScheme { // as in the configuration
+				id = strings.TrimSuffix(address, "/")
+			}
 			var v order.MembersResponse
 			err := cl.callAndPrint(c, output, http.MethodPost, withQuery("/api/v1/"+kind+"/"+escapePathSegment(id)+"/"+verb, q), &v, func() error {
 				printChange(c.OutOrStdout(), &v)

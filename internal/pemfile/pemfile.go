@@ -297,7 +297,7 @@ func readKey(path string) (crypto.Signer, *block, []block, error) {
 	case b.damage != "":
 		return nil, nil, nil, damaged(path, b)
 	case b.kind == "OPENSSH PRIVATE KEY":
-		return nil, nil, nil, &Error{path, convertible(path, "is a key of OpenSSH", "cp FILE NEW && ssh-keygen -p -N '' -m PKCS8 -f NEW")}
+		return nil, nil, nil, &Error{path, convertible(path, "is a key of OpenSSH (one of the type Ed25519 cannot be converted)", "cp FILE NEW && ssh-keygen -p -N '' -m PKCS8 -f NEW")}
 	}
 	if key, err := x509.ParsePKCS1PrivateKey(b.der); err == nil {
 		return key, b, blocks, nil
