@@ -100,6 +100,7 @@ func TestNameBehindBacklog(t *testing.T) {
 	f := func(sites [2]string, wasCutOff bool, narrowness, after time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
 			w, a, b := cutOffSites(t, sites[0], sites[1])
+			const free = "bolt" // a bill for it would be that of its last owner
 			if w.Narrowness.Store(int64(narrowness)); !wasCutOff {
 				w.Heal()
 				time.Sleep(5 * time.Second)
@@ -109,15 +110,19 @@ func TestNameBehindBacklog(t *testing.T) {
 				mustRun(t, a, renameRoute, "tenant=acme name=former"+strconv.Itoa(id))
 				mustRun(t, a, "POST /tenants", "name=acme id="+strconv.Itoa(id))
 			}
+			addBallast(a, 4000, 100)
+			mustRun(t, a, "POST /tenants", "name="+free+" id=4")
 			w.Heal()
 			time.Sleep(after)
-			for try := 0; b.CatchUpOnNames(b, "acme") != nil; try++ {
-				if try == 50 {
-					t.Fatal("it stays behind")
+			for i, name := range []string{"acme", free} {
+				for try := 0; b.CatchUpOnNames(b, name) != nil; try++ {
+					if try == 50 {
+						t.Fatal("it stays behind")
+					}
 				}
-			}
-			if acme := b.Stored.Named("acme"); acme.Exists() && acme.ID != 3 {
-				t.Errorf("sites %q, cut off %t, %v a byte, after %v: an order or a bill would be for tenant %d", sites, wasCutOff, narrowness, after, acme.ID)
+				if id := b.Stored.Named(name).ID; id != tenant.ID(3+i) {
+					t.Errorf("sites %q, cut off %t, %v a byte, after %v: an order or a bill for %s would be for tenant %d", sites, wasCutOff, narrowness, after, name, id)
+				}
 			}
 		})
 	}

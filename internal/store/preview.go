@@ -18,13 +18,13 @@ import (
 // ErrBehind means that a copy has kept AwaitCopyOf waiting for too long.
 var ErrBehind = errors.New("another load balancer can have changed this tenant, and this one is still copying from it; use the other one, or")
 
-// AwaitCopyOf returns when the records with these keys have all that others had at a time, as far as these are not cut off.
+// AwaitCopyOf returns when the records with these keys, or for others with these names, have all that others had at a time, as far as these are not cut off.
 // It costs nothing after a round with all since then.
-func (t *Table) AwaitCopyOf(ctx context.Context, keys []string, since time.Time) error {
-	if len(keys) == 0 {
+func (t *Table) AwaitCopyOf(ctx context.Context, keys, names []string, since time.Time) error {
+	if len(keys)+len(names) == 0 {
 		return nil
 	}
-	coming, err := t.store.preview(ctx, &wanted{t.Name, keys}, since)
+	coming, err := t.store.preview(ctx, &wanted{t.Name, keys, names}, since)
 	isNews := func(r Record) bool {
 		old := t.Get(r.Key)
 		return t.merged(old, r) != old
@@ -104,14 +104,18 @@ func (s *Store) previewAt(ctx context.Context, c Contact, l *link, w *wanted, si
 
 // wanted names the records of a preview. Its texts must be UTF-8.
 type wanted struct {
-	Kind string
-	Keys []string
+	Kind  string
+	Keys  []string
+	Names []string `json:",omitempty"` // see Kind.KeyOf
 }
 
 func (s *Store) answerPreview(w *wanted, far bool) (records []byte) {
 	s.mu.Lock()
 	t := s.tables[w.Kind]
 	s.mu.Unlock()
+	for i := 0; t != nil && t.KeyOf != nil && i < len(w.Names); i++ {
+		w.Keys = append(w.Keys, t.KeyOf(w.Names[i]))
+	}
 	for i := 0; t != nil && t.travels(far) && i < len(w.Keys) && len(records) < batchSize; i++ {
 		if e := t.find(w.Keys[i]); e != nil {
 			records = e.appendTo(records)

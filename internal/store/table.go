@@ -30,6 +30,8 @@ type Kind struct {
 	Merge func(a, b Record) Record
 	// Alias returns a second name of a record, for WithAlias. It must not allocate.
 	Alias func(Record) string
+	// KeyOf returns the key of the record that has a name now, for AwaitCopyOf.
+	KeyOf func(name string) string
 	// Check runs at the other load balancers before an order. An error refuses it.
 	Check func(Record) error
 	// Settled runs at every load balancer for Table.Settle.

@@ -259,7 +259,7 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 		if err != nil {
 			return store.Round{}, err
 		}
-		if err := d.table.AwaitCopyOf(ctx, w.keysOfRecords(), began); err != nil {
+		if err := d.table.AwaitCopyOf(ctx, w.keysOfRecords(), nil, began); err != nil {
 			release()
 			return store.Round{}, err
 		}

@@ -47,7 +47,8 @@ type Directory struct {
 func New(s *store.Store, numbers *tenant.PlanNumbers) *Directory {
 	d := &Directory{Live: tenant.NewLive(numbers), store: s, rivals: map[claim][]tenant.ID{}, standIns: map[tenant.ID]string{},
 		noted: map[tenant.ID]struct{}{}, deleted: map[tenant.ID]string{}, renamed: map[string]tenant.ID{}, plans: map[string]int{}, domains: map[string]int{}}
-	d.table = s.Table(store.Kind{Name: KindName, GoesLast: true, Merge: merge, Changed: d.use})
+	d.table = s.Table(store.Kind{Name: KindName, GoesLast: true, Merge: merge, Changed: d.use,
+		KeyOf: func(name string) string { return keyOf(d.Named(name).ID) }})
 	d.blocks = s.Table(store.Kind{Name: "id_block", DecidesWithoutEarlier: true, Changed: d.skipBlock})
 	d.gaps = s.Table(store.Kind{Name: "id_gap", GoesFirst: true, Changed: d.skipGap})
 	d.Version = func(id tenant.ID) int64 { return d.table.Get(keyOf(id)).Number }
@@ -63,24 +64,29 @@ func New(s *store.Store, numbers *tenant.PlanNumbers) *Directory {
 	return d
 }
 
-// CatchUp takes the records of all load balancers that answer within a second, and waits for a copy that would change the tenants with these names.
+// CatchUp takes the records of all load balancers that answer within a second, and waits for a copy that would change the tenants with these
+// names, or give a free one to a tenant.
 func (d *Directory) CatchUp(ctx context.Context, names []string) error {
 	began := time.Now()
 	d.table.CatchUpPatiently(ctx)
 	for awaited := []string(nil); ; { // a name can change hands more than once
-		var keys []string
+		var keys, free, owners []string
 		for _, name := range names {
-			if t := d.Named(strings.ToLower(name)); t.Exists() {
+			name = strings.ToLower(name)
+			t := d.Named(name)
+			if owners = append(owners, keyOf(t.ID)); t.Exists() {
 				keys = append(keys, keyOf(t.ID))
+			} else {
+				free = append(free, name)
 			}
 		}
-		if slices.Equal(keys, awaited) {
+		if slices.Equal(owners, awaited) {
 			return nil
 		}
-		if err := d.table.AwaitCopyOf(ctx, keys, began); err != nil {
+		if err := d.table.AwaitCopyOf(ctx, keys, free, began); err != nil {
 			return err
 		}
-		awaited = keys
+		awaited = owners
 	}
 }
 
