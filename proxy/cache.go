@@ -77,6 +77,7 @@ func (a *attempt) isReplaced() bool {
 		return false
 	}
 	if h.Status != 304 {
+		r.counted.isHidden = h.Status >= 500
 		return true
 	}
 	if a.confirmedBy = a.endpoint; setsCookie(h) {
@@ -183,7 +184,7 @@ func (r *request) replaceFault(f fault) fault {
 	case noMember, connectFailed, connectTimeout, memberDisconnected, invalidResponse, responseTimeout, overShare:
 		if r.filters.HasServe() {
 			if reply := r.filters.RunReplace(nil); reply != nil {
-				r.reply = reply
+				r.reply, r.counted.isHidden = reply, f != overShare
 				return filterReplied
 			}
 		}

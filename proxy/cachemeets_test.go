@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/tenant/meter"
 	"jetway/test/harness"
 )
 
@@ -465,4 +466,33 @@ func TestHitKeepsItsEncoding(t *testing.T) {
 		}})
 	s.want("GET /\nAccept-Encoding: br", "Content-Encoding: br")
 	s.want("GET /\nAccept-Encoding: br", "Age: ", "Content-Encoding: br")
+}
+
+// TestReleaseSeesWhatCacheHides: clients get old pages, so only the figures can show that a version is broken. Bills must not change.
+func TestReleaseSeesWhatCacheHides(t *testing.T) {
+	t.Parallel()
+	for _, directive := range []string{"stale-if-error", "stale-while-revalidate"} {
+		var isBroken atomic.Bool
+		s := start(t, plan{services: `app: {hosts: ["*.app.test"], cache: true, domains: {web: {}, new: {tenants: [bolt]}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+			if isBroken.Load() {
+				w.WriteHeader(500)
+			} else {
+				lasting()(w, r)
+			}
+		}})
+		s.release("web", "new", 100)
+		request := "GET acme.app.test/?Age=60&Cache-Control=max-age=1," + directive + "=600"
+		s.want(request, "status 200")
+		s.awaitIdle()
+		isBroken.Store(true)
+		s.want(request, "status 200")
+		harness.Eventually(t, directive+" counts for the version", func() (counts bool) {
+			meter.Rows(s.Meter().Report(meter.Query{}), func(r *meter.Row) { counts = counts || r.Domain == "new" && r.Counts[meter.Status5xx] == 1 })
+			return counts
+		})
+		bills := s.bills()
+		if own, nobody := bills["acme"], bills[""]; own.Requests() != 2 || own[meter.Status5xx] != 0 || nobody.Requests() != 0 {
+			t.Errorf("%s: billed %v", directive, bills)
+		}
+	}
 }

@@ -26,6 +26,7 @@ type counted struct {
 	status   bool
 	admitted bool // by a quota
 	keptOut  bool // a guard has ended it (a login, CORS or the client's address), or it has ended before its login
+	isHidden bool // the cache has responded in place of a failure
 
 	queueTime, memberTime time.Duration
 	longTime              time.Duration // at members, beyond memberTime
@@ -165,6 +166,23 @@ func (x *exchange) countEnd(total time.Duration) {
 	r.addReceived(&s, 0)
 	r.addSent(&s, &x.response, 0)
 	r.count(&s, r.reply == nil || r.reply.Reason != "" || r.filters.CacheResult() == cache.Revalidated.String())
+}
+
+// countUnseen tells a release of a result that no client gets, because the cache has hidden it or has asked for it. Otherwise
+// a broken version would pass for as long as old responses last.
+func (x *exchange) countUnseen() {
+	r, status := &x.request, x.response.status
+	d := &r.decision
+	if r.counted.isHidden || x.fault == noMember {
+		status = 502
+	} else if x.attempt.endpoint == nil {
+		return
+	}
+	if d.Cluster != nil && !r.conn.fromSite && r.table.IsInRelease(d.Service(), d.Cluster.Config.Key.Domain) {
+		s := meter.Sample{Unbilled: true}
+		s.Counts[meter.ClassOf(status)] = 1
+		r.countAnyway(&s, true)
+	}
 }
 
 // isBarred reports whether the state or the quota of the tenant has refused the request, and will refuse the next ones.

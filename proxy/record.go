@@ -34,6 +34,9 @@ func (x *exchange) record() {
 	if x.fault == siteCheck {
 		return // there is one every second
 	}
+	if c.background || r.counted.isHidden {
+		x.countUnseen()
+	}
 	if c.background {
 		if r.filters.HasDone() {
 			r.filters.RunDone(&accesslog.Outcome{RoutingDecision: &r.decision, Status: x.response.status})

@@ -125,13 +125,14 @@ type Sample struct {
 	Stranger        []byte        // the name in an unserved request without a known tenant
 	Admitted        bool          // Admit has let it in; set it in the part that counts its status
 	OnlyNamed       bool          // anybody can have sent it: it is in the tenant's figures, but in the usage of no tenant
+	Unbilled        bool          // it is only in the figures
 }
 
 // Count adds a sample. tenant is a label, see AppendLabel. It is empty for requests without a known tenant. They are spread over the
 // shards by spread, which can be any number that stays the same for a while.
 func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
-	sh, bucket, notBilled := m.shardFor(tenant, spread, s), 0, s.OnlyNamed && len(tenant) > 0
-	if notBilled {
+	sh, bucket, notBilled := m.shardFor(tenant, spread, s), 0, s.Unbilled || s.OnlyNamed && len(tenant) > 0
+	if notBilled && !s.Unbilled {
 		m.billNobody(spread, s)
 	}
 	if s.Ended {
