@@ -39,6 +39,9 @@ func (t *Table) ConditionUpTo(most tenant.State, f *tenant.Found, record orders.
 	if c.State > most {
 		c.State = tenant.Active
 	}
+	if ordered.State > most { // an order for one service leaves that for all in effect
+		ordered = record.StateIn("")
+	}
 	if c.ByOrder = ordered.State != tenant.Active && ordered.State >= c.State && ordered.State <= most; c.ByOrder {
 		c.State = ordered.State
 	}

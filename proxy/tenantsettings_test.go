@@ -307,3 +307,12 @@ func TestEndedCutoverYieldsToStore(t *testing.T) {
 		s.want("GET acme.app.test/", want)
 	}
 }
+
+func TestSuspensionInServiceOpensNoWrites(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}, rules: [{path_prefix: /billing, open_when: suspended}]}`})
+	s.order(orders.Record{ChangedAt: 1, States: map[string]orders.State{"": {Number: 1, State: tenant.ReadOnly}, "app": {Number: 2, State: tenant.Suspended}}})
+	s.want("GET acme.app.test/", "tenant_suspended")
+	s.want("GET acme.app.test/billing", "status 200")
+	s.want("POST acme.app.test/billing", "tenant_read_only")
+}
