@@ -88,6 +88,7 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 	f := &File{Entries: make([]Entry, 0, size), Lines: make([]int32, 0, size)}
 	r := sheet.NewReader(content, csvSchema(columns, content))
 	var hosts []OwnHost
+	var hasBit, hasEmpty bool // in the column active
 	for r.Next() {
 		if f.EndsShort = !r.IsComment() && r.IsShort(); r.IsComment() {
 			f.Removed.note(r, columns)
@@ -96,6 +97,9 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 		e, err := parseEntry(r, columns)
 		if err == nil {
 			hosts, err = appendOwnHosts(hosts[:0], e.Name, e.Hosts)
+		}
+		if hasBit, hasEmpty = hasBit || r.Values[activeColumn] == "\x01", hasEmpty || r.Values[activeColumn] == ""; hasBit && hasEmpty {
+			err = problem.New("the column active has bits and empty cells, which is how some programs print the bit 0", "numbers, as from active+0")
 		}
 		if err != nil {
 			r.Fail(err)
@@ -112,6 +116,8 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 	f.OmitsActive, f.OmitsPlan = !r.Shows(activeColumn), !r.Shows(planColumn)
 	if last := len(f.Entries) - 1; last > 1 && slices.Contains([]string{"total", "totals", "sum", "summe", "gesamt", "totale", "totaal"}, f.Entries[last].Name) {
 		f.Warnings = append(f.Warnings, &sheet.LineError{Line: int(f.Lines[last]), Err: problem.New(text.Quote(f.Entries[last].Name)+" counts as a tenant, but looks like a row of totals", "only tenants")})
+	} else if f.EndsShort && slices.Contains([]string{"commit", "rollback", "reset"}, f.Entries[last].Name) {
+		f.Warnings = append(f.Warnings, &sheet.LineError{Line: int(f.Lines[last]), Err: problem.New(text.Quote(f.Entries[last].Name)+" counts as a tenant, but looks like a message of psql", "only tenants, as from psql --quiet")})
 	}
 	return f, nil
 }

@@ -69,7 +69,15 @@ func TestReadCSV(t *testing.T) {
 	f("note,name,id\n#1,a.test,3\n", `warning line 2: "#1,a.test,3" is ignored, because it begins with #...`)
 	f(`"note","name","id"`+"\n"+`"#1","a.test",3`+"\n"+`"#removed B Ltd","b.test",4`+"\n"+`"#deleted b.test/4/2026-01-01T00:00:00.000Z",,`, "a.test 3 true")
 	f("id,name\n#N/A,a.test\n", `warning line 2: "#N/A,a.test" is ignored, because a formula has failed...`)
+	f("name|id|note|active\nb.test|14|unpaid\n#4711|0\n", `b.test 14 true; warning line 3: "#4711|0" is ignored, but looks like the rest of the row...`)
+	f("name,id,active,plan\na.test,3\n# b.test,14,false\n", "a.test 3 true")
+	f("name,id,plan\na.test,3,NULL\nb.test,14,\\N\n", `a.test 3 true NULL; b.test 14 true \N; warning line 2: NULL in column plan counts as text; expected an empty cell, as from COALESCE(column, '')`)
+	if got, _ := ReadCSV("name,id\na.test,3\nCOMMIT\n", &Columns{IDCellOptional: true}); len(got.Warnings) != 1 {
+		t.Errorf("the message of psql: %v", got.Warnings)
+	}
 
+	f("name,id,active\na.test,3,NULL\n", `error line 2: "NULL" does not say whether the tenant is active; expected an empty cell...`)
+	f("| name | id | active |\n| b.test | 14 |   |\n| a.test | 3 | \x01 |\n", `error line 3: the column active has bits and empty cells...`)
 	f("name,id\na.test,3\nb.test,14,false\n", `error line 3: the row has more cells than the header...`)
 	f("a.test,3\nname,id\nb.test,14\n", `error line 1: "a.test,3" looks like a tenant, but is above the header in line 2...`)
 	f("name,id\na.test,3\nid,name\n", `error line 3: "id,name" is a header in the middle...`)

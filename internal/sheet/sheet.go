@@ -86,10 +86,10 @@ func NewReader(content string, schema Schema) *Reader {
 // The caller checks the values, and reports a mistake with Fail.
 func (r *Reader) Next() bool {
 	s := &r.scanner
-	for r.err == nil && s.next() {
+	for before := len(s.cells); r.err == nil && s.next(); before = 0 {
 		switch h := r.header; {
 		case s.isComment:
-			r.checkComment()
+			r.checkComment(before)
 			return true
 		case h != nil && (s.start <= h.start || slices.Equal(s.cells, h.names)): // joined files repeat the header
 			continue
@@ -100,16 +100,23 @@ func (r *Reader) Next() bool {
 		if s.nextLine > s.line+1 {
 			r.checkLineBreaks()
 		}
-		r.values(s.cells)
+		if at := slices.IndexFunc(r.values(s.cells), isNull); at >= 0 && !r.warned["null"] {
+			r.warn("null", s.line, fmt.Sprintf("%s in column %s counts as text", r.Values[at], r.schema.Columns[at].Name), wantNoNull)
+		}
 		r.widest = max(r.widest, len(s.cells))
 		return true
 	}
 	return false
 }
 
+const wantNoNull = "an empty cell, as from COALESCE(column, '')"
+
+// isNull reports whether a cell is what databases write for no value.
+func isNull(cell string) bool { return cell == "NULL" || cell == `\N` }
+
 // checkComment warns of a row that is a comment by accident: it begins with the error of a
-// formula, or with free text.
-func (r *Reader) checkComment() {
+// formula, or with free text, or continues that of the row before it, which has so many cells.
+func (r *Reader) checkComment(before int) {
 	s := &r.scanner
 	first, _, hasCells := strings.Cut(s.row(), string(s.separator))
 	switch {
@@ -117,6 +124,8 @@ func (r *Reader) checkComment() {
 		r.warn("formula", s.line, text.Quote(s.row())+" is ignored, because a formula has failed in its first cell", "a value")
 	case r.beginsWithText() && !s.isRemoved() && r.isRow(r.cut("x"+s.row())):
 		r.warn("comment", s.line, text.Quote(s.row())+" is ignored, because it begins with #", "quotes around the first cell, if this is a "+r.schema.Row)
+	case hasCells && before > 0 && r.header != nil && !s.isRemoved() && !slices.Contains(r.places, before-1) && before+strings.Count(s.row(), string(s.separator)) == len(r.header.names):
+		r.warn("rest", s.line, text.Quote(s.row())+" is ignored, but looks like the rest of the row before it", "quotes around a cell with a line break")
 	}
 }
 
@@ -218,6 +227,8 @@ func (r *Reader) Fail(err error) {
 	s := &r.scanner
 	if _, missing := r.schema.find(s.cells); len(missing) == 0 {
 		err = problem.New(text.Quote(s.row())+" is a header in the middle of the table", "one header, above all rows")
+	} else if e := problem.Of(err); slices.ContainsFunc(r.Values, func(cell string) bool { return isNull(cell) && strings.Contains(e.What, text.Quote(cell)) }) {
+		err = problem.New(e.What, wantNoNull)
 	}
 	r.err = cmp.Or[error](r.err, &LineError{s.line, withCause(s.row(), err)})
 }
