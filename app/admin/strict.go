@@ -152,13 +152,13 @@ func readForm(text string) url.Values {
 // checkFilters refuses a known parameter that is malformed, and another word for the tenant. Without it, the response could have the bills of all tenants.
 func (r *route) checkFilters(raw string) error {
 	for pair := range strings.SplitSeq(raw, "&") {
-		given, _, _ := strings.Cut(pair, "=")
+		given, text, _ := strings.Cut(pair, "=")
 		given, _ = url.QueryUnescape(given) // a malformed name is no known one
-		if i := max(indexOf(r.query, "tenant"), indexOf(r.query, "tenants"), indexOf(r.query, "search")); i >= 0 && indexOf(r.query, given) < 0 && meansTenant(given) && !strings.HasSuffix(pair, "=") {
-			return &order.FieldError{Field: given, Err: problem.UnknownParameter.Mark(fmt.Errorf("unknown query parameter %s; expected %s=NAME", quote(given), r.query[i].Name))}
-		}
 		if name, _, isList := strings.Cut(given, "["); isList && indexOf(r.query, name) >= 0 {
 			return &order.FieldError{Field: name, Err: fmt.Errorf("parameter %s is a list; expected %s=VALUE", quote(name), name)}
+		}
+		if i := max(indexOf(r.query, "tenant"), indexOf(r.query, "tenants"), indexOf(r.query, "search")); i >= 0 && indexOf(r.query, given) < 0 && meansTenant(given) && text != "" {
+			return &order.FieldError{Field: given, Err: problem.UnknownParameter.Mark(fmt.Errorf("unknown query parameter %s; expected %s=NAME", quote(given), r.query[i].Name))}
 		}
 		_, err := url.ParseQuery(pair)
 		for part := range strings.SplitSeq(pair, ";") {
@@ -171,8 +171,8 @@ func (r *route) checkFilters(raw string) error {
 }
 
 func meansTenant(parameter string) bool {
-	word := strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(parameter))
-	return slices.Contains([]string{"tenant", "tenants", "tenantid", "tenanttextid", "tenantname", "id", "name"}, word)
+	word := strings.NewReplacer("_", "", "-", "", "[", "", "]", "").Replace(strings.ToLower(parameter))
+	return strings.Contains(word, "tenant") || slices.Contains([]string{"id", "textid", "name"}, word)
 }
 
 // isMeantAsJSON tells JSON, also broken JSON, from a form. curl calls both a form.
