@@ -67,12 +67,12 @@ func TestUnusableUserIsAWarning(t *testing.T) {
 	}
 }
 
-func TestJSONWithEmoji(t *testing.T) {
-	root, problems, _ := parseTreeOfAnySize("f", []byte(`["\ud83d\uDE00 \u00e9", "\\ud83d\\ude00", "\\\ud83d\ude00"]`), "")
+func TestEscapesOfJSON(t *testing.T) {
+	root, problems, _ := parseTreeOfAnySize("f", []byte(`["\ud83d\uDE00 \u00e9", "\\ud83d\\ude00", "\\\ud83d\ude00", "\/a\\/"]`), "")
 	if problems != nil {
 		t.Fatal(problems)
 	}
-	for i, want := range []string{"😀 é", `\ud83d\ude00`, `\😀`} {
+	for i, want := range []string{"😀 é", `\ud83d\ude00`, `\😀`, `/a\/`} {
 		if got := root.Content[i].Value; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -44,7 +44,7 @@ func parseTreeOfAnySize(file string, data []byte, expectedContent string) (_ *ya
 		p.File = file
 		return nil, Problems{p}, nil
 	}
-	root, p := parseDocument(joinSurrogates(data), expectedContent)
+	root, p := parseDocument(withYAMLEscapes(data), expectedContent)
 	if root == nil {
 		p.File = file
 		return nil, Problems{p}, nil
@@ -112,12 +112,12 @@ func printable(r rune) bool {
 		r >= ' ' && r <= '~' || r >= '\u00a0' && r != '\ufeff' && r != '\ufffe' && r != '\uffff'
 }
 
-// joinSurrogates replaces the two escapes that JSON has for a character such as an emoji by the one of YAML, whose parser refuses them.
-func joinSurrogates(data []byte) []byte {
-	if !bytes.Contains(data, []byte(`\u`)) || !json.Valid(data) {
+// withYAMLEscapes replaces the escapes of JSON that the parser refuses: that of a slash, and the pair for a character such as an emoji.
+func withYAMLEscapes(data []byte) []byte {
+	if bytes.IndexByte(data, '\\') < 0 || !json.Valid(data) {
 		return data
 	}
-	escape := regexp.MustCompile(`\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..`)
+	escape := regexp.MustCompile(`\\[\\/]|\\u[dD][89abAB]..\\u[dD][c-fC-F]..`)
 	return escape.ReplaceAllFunc(data, func(found []byte) []byte {
 		var s string
 		json.Unmarshal([]byte(`"`+string(found)+`"`), &s) // the whole is valid
