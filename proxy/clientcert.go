@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/pem"
 	"errors"
+	"hash/crc32"
 	"net/url"
 	"strings"
 	"time"
@@ -64,8 +65,8 @@ func (c *clientConn) logRefusedCert(st *listenerState, err error) {
 	if !is {
 		return
 	}
-	if e := c.server.refusedCertLogs.warn(&c.server.log); e != nil {
-		shown := refused.UnverifiedCertificates[0]
+	shown, logs := refused.UnverifiedCertificates[0], &c.server.refusedCertLogs
+	if e := logs[crc32.ChecksumIEEE(shown.Raw)%uint32(len(logs))].warn(&c.server.log); e != nil {
 		e.Str("listener", st.Name).Str("client", c.addrText).Str("subject", escapeLine([]byte(subject.Of(shown)))).
 			Str("issuer", escapeLine([]byte(shown.Issuer.String()))).Str("error", escapeLine([]byte(refused.Err.Error()))).Msg("refused the certificate of a client")
 	}

@@ -333,9 +333,14 @@ func (c *clientConn) serveExchange(cfg *activeConfig, head []byte, f fault) (mor
 	s.stats.inFlight.Add(1)
 	x := s.exchanges.Get().(*exchange)
 	x.begin(c, cfg)
-	served := false
+	served, isLate := false, s.leavesClients.Load() && !c.background
+	if isLate {
+		s.late.begin()
+	}
 	defer func() {
-		s.stats.inFlight.Add(-1)
+		if s.stats.inFlight.Add(-1); isLate {
+			s.late.running.Add(-1)
+		}
 		if !served {
 			x.endAfterPanic()
 		}

@@ -3,9 +3,11 @@ package proxy
 import (
 	"context"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"jetway/internal/connlimit"
+	"jetway/internal/loop"
 	"jetway/proxy/tcp"
 )
 
@@ -63,21 +65,32 @@ func (s *Server) StopAccepting() {
 
 // LeaveClients waits until the clients have gone to another process, for
 // timeouts.drain at most, or until ctx ends. It closes no connection that a client may
-// still use: the response to the next request does. Then Run must end.
+// still use: the response to the next request does. Such a request gets the whole time again. Then Run must end.
 func (s *Server) LeaveClients(ctx context.Context) {
 	s.leavesClients.Store(true)
 	s.DisableKeepAlives(true)
-	by := time.Now().Add(s.activeConfig.Load().Timeouts.Drain)
+	drain := s.activeConfig.Load().Timeouts.Drain
+	by := time.Now().Add(drain)
 	s.drainBy.Store(&by)
-	tick := time.NewTicker(leavePoll)
-	defer tick.Stop()
-	for s.conns.len() > 0 && time.Now().Before(by) {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for s.conns.len() > 0 && time.Now().Before(by) && loop.Pause(ctx, leavePoll) {
 	}
+	if s.late.running.Load() == 0 || ctx.Err() != nil {
+		return
+	}
+	s.CloseIdleClientConnections()
+	for end := s.late.lastAt.Load().Add(drain); s.late.running.Load() > 0 && time.Now().Before(end) && loop.Pause(ctx, leavePoll); {
+	}
+}
+
+// lateRequests are those that have begun during LeaveClients.
+type lateRequests struct {
+	running atomic.Int64
+	lastAt  atomic.Pointer[time.Time]
+}
+
+func (l *lateRequests) begin() {
+	l.lastAt.Store(new(time.Now()))
+	l.running.Add(1)
 }
 
 // CloseClientConnections closes all client connections to an address of this

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"jetway/tenant/orders"
 	"jetway/test/harness"
@@ -72,5 +73,38 @@ func TestHeldRequestGetsResponseInUpgrade(t *testing.T) {
 	s.LeaveClients(t.Context())
 	if got := c.receive("POST").String(); !strings.Contains(got, "tenant_paused") {
 		t.Error(got)
+	}
+}
+
+// TestLateRequestInUpgrade: a pool of connections can use an idle one just before the old process gives up on them.
+func TestLateRequestInUpgrade(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	const drain = 2 * time.Second
+	end := make(chan bool)
+	s := start(t, plan{balancer: "timeouts: {drain: 2s},", services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method == "POST" {
+			<-end
+		}
+	}})
+	defer close(end)
+	c := s.dial()
+	c.ask("GET /")
+	s.awaitIdle()
+	left := make(chan time.Time)
+	go func() {
+		s.LeaveClients(t.Context())
+		left <- time.Now()
+	}()
+	time.Sleep(drain / 4)
+	sent := time.Now()
+	c.send("POST /")
+	select {
+	case at := <-left:
+		if s.InFlight() == 1 && at.Sub(sent) < drain { // on a busy machine, it may not have arrived
+			t.Errorf("the request has got %v", at.Sub(sent))
+		}
+	case <-time.After(harness.ClientTimeout):
+		t.Error("it waits without a limit")
 	}
 }

@@ -89,7 +89,7 @@ type Server struct {
 	onSiteCall          func(net.Conn) // see OnSiteCall; nil: none
 	queues              requestQueues
 	failureLogsPerFault [faultCount]failureLogLimiter
-	refusedCertLogs     failureLogLimiter
+	refusedCertLogs     [16]failureLogLimiter // by the hash of the certificate, so that one client rarely hides another
 	memory              memoryBudget
 	memoryGroup         *cgroup.Group
 	uploads             uploadCounts
@@ -100,6 +100,7 @@ type Server struct {
 	tracer              *trace.Tracer    // set before Run; nil: none
 	addedCerts          atomic.Pointer[AddedCertificates]
 	addresses           atomic.Pointer[[]net.Addr]
+	late                lateRequests
 	drainBy             atomic.Pointer[time.Time] // end of the time for running requests; nil: timeouts.drain from the end of Run's context
 	http3Secret         func() [32]byte           // set before Listen; nil: a random one
 	fullSites           sync.Map                  // from siteCluster to fullSite
