@@ -34,7 +34,7 @@ type Rule struct {
 	_ struct{} `key:"limits"`
 	// largest request body, in place of the limit of the service or plan; 0B: no limit
 	Body int64 `key:"limits.body,optional" is:"size or none" missing:"that of the service"`
-	// largest number of requests of one tenant at the same time; 0: no limit
+	// largest number of requests of one tenant at the same time; 0: no limit. If you change the conditions of a rule, its limits begin anew
 	TenantInFlight int `key:"limits.tenant_in_flight"`
 	// requests of one tenant per second; 0: no limit
 	TenantRate float64 `key:"limits.tenant_rate" is:"rate"`

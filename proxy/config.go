@@ -24,7 +24,8 @@ type Config struct {
 	// one line for each request, without cookies and Authorization
 	AccessLog accesslog.Config `key:"loadbalancer.access_log"`
 	// proxies whose forwarding headers (X-Forwarded-*, Forwarded, X-Real-IP, X-Request-Id) and tenant headers Jetway
-	// accepts; it replaces those of all other clients. A proxy that sends only Forwarded must remove X-Forwarded-*, or clients choose their address
+	// accepts; it replaces those of all other clients. A proxy that sends only Forwarded must remove X-Forwarded-*, or clients choose their address.
+	// After an empty item in X-Forwarded-For, the client is not known
 	TrustedProxies []netip.Prefix `key:"loadbalancer.trusted_proxies"`
 	// true: add a Via header to requests, and after `response_headers` to responses; nginx members then stop compressing, unless they have
 	// `gzip_proxied any`
@@ -68,7 +69,8 @@ func (c *Config) HasPublicPort(port string, tls bool) bool {
 type ListenerConfig struct {
 	// name for `listeners` in sub-domains, and for logs
 	Name string `key:"name" is:"name" missing:"the address"`
-	// host:port; without host, or with 0.0.0.0: all local addresses, also those of IPv6; port 0: any free port; give several of these different hosts, or an upgrade mixes them up
+	// host:port; without host, or with 0.0.0.0: all local addresses, also those of IPv6; port 0: any free port; give several of these different hosts, or an upgrade mixes them up.
+	// Another spelling of the same address needs a restart
 	Address string `key:"address,required" is:"address"`
 	// the port that clients connect to, if a device in front of Jetway changes it; port mappings use this port
 	PublicPort uint16 `key:"public_port,optional" missing:"the port of address"`
@@ -104,7 +106,7 @@ type TLSConfig struct {
 	Certificates []certs.Certificate `key:"certificates"`
 	// PEM, CAs that sign client certificates; members get the subject as X-Client-Cert-Subject. With TLS 1.3, GnuTLS 3.7 (wget) may send no
 	// RSA certificate, so use ECDSA, and wolfSSL 5.5 must not resume sessions. A certificate with an RSA-PSS key or a negative
-	// serial number fails the handshake, which only a metric counts; empty: no client certificates
+	// serial number fails the handshake, which only a metric counts. The log says why others are refused, at most five times a minute for each; empty: no client certificates
 	ClientCAFile string `key:"client_ca_file" is:"file" check:"certificates"`
 	// text of that subject; rfc4514: in the order of the certificate; sorted: in the fixed order CN, OU, O, L, ST, C, with
 	// DC and e-mail in hexadecimal, so different subjects can look the same
@@ -145,7 +147,9 @@ type Timeouts struct {
 	// upgraded connection (WebSocket) or gRPC call without data, or of which one side reads nothing; data in the kernel's buffers counts
 	// as sent; once a WebSocket client has ended its stream, at most twice `header`
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
-	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade
+	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade.
+	// A stop closes idle connections at once, so take Jetway out of a load balancer in front first. In an upgrade they stay for this time, and a request
+	// that begins on one gets it again
 	Drain time.Duration `key:"drain" default:"30s"`
 }
 

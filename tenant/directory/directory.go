@@ -49,7 +49,8 @@ const (
 
 // SQL is a database with a table of tenants.
 type SQL struct {
-	// use mysql also for MariaDB; sqlite reads a file, and only with the default query
+	// use mysql also for MariaDB; sqlite reads a file, and only with the default query. Give all its writers one `journal_mode`: if one with `MEMORY`
+	// or `OFF` writes within a second after another, Jetway can read its open transaction
 	Driver Driver `key:"driver,required" words:"postgres,mysql,sqlite"`
 	// address of the database in the format of its driver; if it comes from an environment variable, such as
 	// `${TENANTS_DSN}`, Jetway never shows it
