@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/tenant"
 	"jetway/tenant/meter"
+	"jetway/tenant/orders"
 	"jetway/test/harness"
 )
 
@@ -468,31 +470,61 @@ func TestHitKeepsItsEncoding(t *testing.T) {
 	s.want("GET /\nAccept-Encoding: br", "Age: ", "Content-Encoding: br")
 }
 
-// TestReleaseSeesWhatCacheHides: clients get old pages, so only the figures can show that a version is broken. Bills must not change.
+// TestReleaseSeesWhatCacheHides: clients get old pages, so only an amount can show that a version is broken.
 func TestReleaseSeesWhatCacheHides(t *testing.T) {
 	t.Parallel()
-	for _, directive := range []string{"stale-if-error", "stale-while-revalidate"} {
-		var isBroken atomic.Bool
-		s := start(t, plan{services: `app: {hosts: ["*.app.test"], cache: true, domains: {web: {}, new: {tenants: [bolt]}}}`, app: func(w http.ResponseWriter, r *http.Request) {
-			if isBroken.Load() {
-				w.WriteHeader(500)
+	f := func(directive string, later http.HandlerFunc, amount string) {
+		t.Helper()
+		var isLater atomic.Bool
+		s := start(t, plan{services: `app: {hosts: ["*.app.test"], cache: true, domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+			if isLater.Load() {
+				later(w, r)
 			} else {
 				lasting()(w, r)
 			}
 		}})
-		s.release("web", "new", 100)
 		request := "GET acme.app.test/?Age=60&Cache-Control=max-age=1," + directive + "=600"
 		s.want(request, "status 200")
 		s.awaitIdle()
-		isBroken.Store(true)
+		isLater.Store(true)
 		s.want(request, "status 200")
-		harness.Eventually(t, directive+" counts for the version", func() (counts bool) {
-			meter.Rows(s.Meter().Report(meter.Query{}), func(r *meter.Row) { counts = counts || r.Domain == "new" && r.Counts[meter.Status5xx] == 1 })
-			return counts
-		})
+		s.awaitAmount(amount)
 		bills := s.bills()
 		if own, nobody := bills["acme"], bills[""]; own.Requests() != 2 || own[meter.Status5xx] != 0 || nobody.Requests() != 0 {
 			t.Errorf("%s: billed %v", directive, bills)
 		}
+	}
+	fails := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) }
+	f("stale-if-error", fails, meter.UnseenFailed)
+	f("stale-while-revalidate", fails, meter.UnseenFailed)
+	f("stale-while-revalidate", lasting(), meter.UnseenServed)
+	f("stale-while-revalidate", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", "1000")
+		w.Header().Set("Cache-Control", "max-age=600")
+		io.WriteString(w, "cut")
+	}, meter.UnseenFailed)
+}
+
+// awaitAmount waits until the figures of the domain web have 1 of an amount, and no other one.
+func (s *site) awaitAmount(name string) {
+	s.t.Helper()
+	harness.Eventually(s.t, "the figures have "+name, func() bool {
+		var all meter.Amounts
+		meter.Rows(s.Meter().Report(meter.Query{}), func(r *meter.Row) {
+			if r.Domain == "web" {
+				all.AddAll(r.Amounts)
+			}
+		})
+		return len(all) == 1 && all.Get(name) == 1
+	})
+}
+
+func TestReleaseLearnsOfOtherStatus(t *testing.T) {
+	t.Parallel()
+	for amount, state := range map[string]orders.State{meter.OrderedAs4xx: {Number: 1, State: tenant.ReadOnly, Status: 423}, meter.OrderedAs5xx: {Number: 1, State: tenant.Suspended, Status: 503}} {
+		s := start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`})
+		s.order(orders.Record{ChangedAt: 1, States: map[string]orders.State{"": state}})
+		s.want("POST acme.app.test/", fmt.Sprint("status ", state.Status))
+		s.awaitAmount(amount)
 	}
 }

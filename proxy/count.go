@@ -153,6 +153,11 @@ func (x *exchange) countEnd(total time.Duration) {
 		if s.Reason = r.describe(x.fault).code; !c.status {
 			s.Counts[meter.Refused] = 1
 		}
+		if usual := x.fault.status(); x.fault.info().byOperator && status >= 500 && usual < 500 {
+			r.countForReleases(meter.OrderedAs5xx)
+		} else if x.fault.info().byOperator && status < 500 && usual >= 500 {
+			r.countForReleases(meter.OrderedAs4xx)
+		}
 		s.Unserved, s.Barred = s.Reason != "credential_required" && s.Reason != "login_refused", x.isBarred()
 	}
 	s.Unserved = s.Unserved || s.Failed
@@ -168,19 +173,25 @@ func (x *exchange) countEnd(total time.Duration) {
 	r.count(&s, r.reply == nil || r.reply.Reason != "" || r.filters.CacheResult() == cache.Revalidated.String())
 }
 
-// countUnseen tells a release of a result that no client gets, because the cache has hidden it or has asked for it. Otherwise
-// a broken version would pass for as long as old responses last.
+// countUnseen counts a result that no client gets, because the cache has hidden it or has asked for it. Otherwise a broken
+// version would pass its release for as long as old responses last.
 func (x *exchange) countUnseen() {
-	r, status := &x.request, x.response.status
-	d := &r.decision
-	if r.counted.isHidden || x.fault == noMember {
-		status = 502
-	} else if x.attempt.endpoint == nil {
-		return
+	switch r := &x.request; {
+	case r.counted.isHidden || x.fault == noMember:
+		r.countForReleases(meter.UnseenFailed)
+	case x.attempt.endpoint == nil:
+	case x.response.status >= 500 || x.response.started && x.fault.endedBy() == "member":
+		r.countForReleases(meter.UnseenFailed)
+	default:
+		r.countForReleases(meter.UnseenServed)
 	}
-	if d.Cluster != nil && !r.conn.fromSite && r.table.IsInRelease(d.Service(), d.Cluster.Config.Key.Domain) {
-		s := meter.Sample{Unbilled: true}
-		s.Counts[meter.ClassOf(status)] = 1
+}
+
+// countForReleases adds 1 to an amount of the figures.
+func (r *request) countForReleases(amount string) {
+	if !r.conn.fromSite {
+		s := meter.Sample{Unbilled: true, Amounts: append(r.amountBuffers.arrived[:0], meter.Amount{Name: amount, N: 1})}
+		r.amountBuffers.arrived = s.Amounts[:0]
 		r.countAnyway(&s, true)
 	}
 }

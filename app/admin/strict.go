@@ -172,7 +172,7 @@ func (r *route) checkFilters(raw string) error {
 
 func meansTenant(parameter string) bool {
 	word := strings.NewReplacer("_", "", "-", "", "[", "", "]", "").Replace(strings.ToLower(parameter))
-	return strings.Contains(word, "tenant") || slices.Contains([]string{"id", "textid", "name"}, word)
+	return strings.Contains(word, "tenant") || slices.Contains([]string{"id", "ids", "textid", "name", "names", "search"}, strings.TrimPrefix(word, "filter"))
 }
 
 // isMeantAsJSON tells JSON, also broken JSON, from a form. curl calls both a form.

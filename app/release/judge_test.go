@@ -259,3 +259,18 @@ func TestCutResponsesFail(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// TestFailuresBesideOtherStatus: of 100 requests that members get, 15 fail. 40 more are refused.
+func TestFailuresBesideOtherStatus(t *testing.T) {
+	f := func(reason, amount string, status int) {
+		t.Helper()
+		figures := &meter.Figures{Counts: meter.Counts{meter.Status2xx: 75, meter.Status5xx: 10, meter.Refused: 40}, Reasons: []meter.Reason{{Code: reason, Requests: 40}}}
+		figures.Counts[meter.ClassOf(status)] += 40
+		figures.Amounts.AddAll(meter.Amounts{{Name: amount, N: 40}, {Name: meter.UnseenServed, N: 10}, {Name: meter.UnseenFailed, N: 5}})
+		if got := failures(figures); got != (tally{100, 15}) {
+			t.Errorf("%s with %d: %v", reason, status, got)
+		}
+	}
+	f("tenant_read_only", meter.OrderedAs4xx, 423)
+	f("tenant_suspended", meter.OrderedAs5xx, 503)
+}

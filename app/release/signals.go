@@ -60,11 +60,14 @@ func failures(f *meter.Figures) tally {
 		}
 		own += r.Requests
 	}
+	as4xx, as5xx := min(f.Amounts.Get(meter.OrderedAs4xx), ordered), min(f.Amounts.Get(meter.OrderedAs5xx), own)
+	ordered, own = ordered-as4xx+as5xx, own-as5xx+as4xx
 	afterBegin := ordered + own - left - min(f.Counts[meter.Refused], ordered+own-left) // these have the status of their member
 	cut := min(byMembers, afterBegin)
 	ordered = min(ordered, f.Counts[meter.Status5xx])
 	n := f.Counts.Requests() - ordered - min(own-cut, f.Counts[meter.Status4xx])
-	return tally{float32(n), float32(min(f.Counts[meter.Status5xx]-ordered+cut, n))}
+	served, failed := f.Amounts.Get(meter.UnseenServed), f.Amounts.Get(meter.UnseenFailed)
+	return tally{float32(n + served + failed), float32(min(f.Counts[meter.Status5xx]-ordered+cut, n) + failed)}
 }
 
 // served is how many requests tell something of the version.

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Amounts are sums that few requests have, sorted by name: what members report and rules cost, and the three below. Release
+// Amounts are sums that few requests have, sorted by name: what members report and rules cost, and those below. Release
 // 0.3.0 knows only Counts, so files and messages keep both apart.
 type Amounts []Amount
 
@@ -20,6 +20,12 @@ const (
 	LongMicros = "+long"    // time at members beyond MemberMicros
 	WorkMicros = "+work"    // the part of that which counts for quotas
 	Unknown    = "+unknown" // requests that have ended before their member could report
+)
+
+// Amounts that are only in the figures, for releases.
+const (
+	UnseenServed, UnseenFailed = "+unseen", "+unseen_failed" // requests whose response no client has got
+	OrderedAs4xx, OrderedAs5xx = "+as_4xx", "+as_5xx"        // refusals to which an operator has given the other class of status
 )
 
 // IsNamed reports whether the amount is one of members or rules.
