@@ -59,7 +59,7 @@ func TestHTTP2StaysInHandover(t *testing.T) {
 		harness.Eventually(t, "the client is asked to leave", func() bool { return len(c.GoAways()) > 0 || ask() != nil && len(c.GoAways()) > 0 })
 	}
 	f((*Server).CloseIdleClientConnections)
-	f(func(s *Server) { go s.LeaveClients(t.Context()) })
+	f(func(s *Server) { go s.LeaveClients(t.Context(), func() {}) })
 }
 
 // TestUnreadResponse: the memory of a long response is counted before the client reads it.

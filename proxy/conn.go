@@ -336,6 +336,7 @@ func (c *clientConn) serveExchange(cfg *activeConfig, head []byte, f fault) (mor
 	served, isLate := false, s.leavesClients.Load() && !c.background
 	if isLate {
 		s.late.begin()
+		f = cmp.Or(f, c.closedBy())
 	}
 	defer func() {
 		if s.stats.inFlight.Add(-1); isLate {

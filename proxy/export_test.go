@@ -56,3 +56,5 @@ func (s *Server) PanicInHTTP3Handshakes() {
 		}
 	}
 }
+
+func (s *Server) LeavesClients() bool { return s.leavesClients.Load() }

@@ -66,7 +66,10 @@ func (s *Server) StopAccepting() {
 // LeaveClients waits until the clients have gone to another process, for
 // timeouts.drain at most, or until ctx ends. It closes no connection that a client may
 // still use: the response to the next request does. Such a request gets the whole time again. Then Run must end.
-func (s *Server) LeaveClients(ctx context.Context) {
+//
+// beforeRequest can block. A request whose connection is closed by then reaches no member.
+func (s *Server) LeaveClients(ctx context.Context, beforeRequest func()) {
+	s.late.before = beforeRequest
 	s.leavesClients.Store(true)
 	s.DisableKeepAlives(true)
 	drain := s.activeConfig.Load().Timeouts.Drain
@@ -78,7 +81,7 @@ func (s *Server) LeaveClients(ctx context.Context) {
 		return
 	}
 	s.CloseIdleClientConnections()
-	for end := s.late.lastAt.Load().Add(drain); s.late.running.Load() > 0 && time.Now().Before(end) && loop.Pause(ctx, leavePoll); {
+	for s.late.running.Load() > 0 && time.Since(*s.late.lastAt.Load()) < drain && loop.Pause(ctx, leavePoll) {
 	}
 }
 
@@ -86,9 +89,11 @@ func (s *Server) LeaveClients(ctx context.Context) {
 type lateRequests struct {
 	running atomic.Int64
 	lastAt  atomic.Pointer[time.Time]
+	before  func() // see LeaveClients; set before Server.leavesClients
 }
 
 func (l *lateRequests) begin() {
+	l.before()
 	l.lastAt.Store(new(time.Now()))
 	l.running.Add(1)
 }

@@ -3,6 +3,7 @@ package proxy_test
 import (
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -70,10 +71,27 @@ func TestHeldRequestGetsResponseInUpgrade(t *testing.T) {
 	c := s.dial()
 	c.send("POST acme.app.test/")
 	harness.Eventually(t, "it is held", func() bool { return s.HeldRequests()["acme"] == 1 })
-	s.LeaveClients(t.Context())
+	s.LeaveClients(t.Context(), func() {})
 	if got := c.receive("POST").String(); !strings.Contains(got, "tenant_paused") {
 		t.Error(got)
 	}
+}
+
+func TestRequestInUpgradeAwaitsItsCheck(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method == "POST" {
+			t.Error("the member has got the request")
+		}
+	}})
+	kept := s.dial()
+	kept.ask("GET /")
+	s.awaitIdle()
+	var isCut atomic.Bool
+	go s.LeaveClients(t.Context(), func() { isCut.Store(true); s.CutClients() })
+	harness.Eventually(t, "it leaves its clients", s.LeavesClients)
+	kept.send("POST /")
+	harness.Eventually(t, "the request has ended", func() bool { return isCut.Load() && s.InFlight() == 0 })
 }
 
 // TestLateRequestInUpgrade: a pool of connections can use an idle one just before the old process gives up on them.
@@ -93,7 +111,7 @@ func TestLateRequestInUpgrade(t *testing.T) {
 	s.awaitIdle()
 	left := make(chan time.Time)
 	go func() {
-		s.LeaveClients(t.Context())
+		s.LeaveClients(t.Context(), func() {})
 		left <- time.Now()
 	}()
 	time.Sleep(drain / 4)

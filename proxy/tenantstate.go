@@ -274,8 +274,9 @@ func (r *request) waitWhile(waits func() bool, poll time.Duration, by time.Time,
 		if last := time.Now().Add(r.config.Timeouts.Drain / 4); r.server.draining.Load() && last.Before(by) {
 			by = last // the client gets a response before Jetway closes its connection
 		}
-		if end := r.server.drainBy.Load(); end != nil && end.Before(by) { // likewise in an upgrade
-			by = *end
+		if end := r.server.drainBy.Load(); end != nil { // likewise in an upgrade, see LeaveClients
+			last := slices.MaxFunc([]time.Time{*end, r.startedAt.Add(r.config.Timeouts.Drain)}, time.Time.Compare)
+			by = slices.MinFunc([]time.Time{by, last}, time.Time.Compare)
 		}
 		if !time.Now().Before(by) {
 			return late

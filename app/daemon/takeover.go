@@ -373,7 +373,7 @@ func (lb *loadBalancer) leaves(ctx context.Context, failed bool) bool {
 	replaced := lb.replaced.Err() != nil
 	if replaced {
 		lb.exclusive.Done()
-		lb.server.LeaveClients(ctx)
+		lb.server.LeaveClients(ctx, lb.awaitNewsOfSuccessor)
 		// Until then, an even older process learns only from this one that Jetway has crashed.
 		select {
 		case <-lb.beforeLeft:

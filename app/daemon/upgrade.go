@@ -19,6 +19,7 @@ import (
 	"jetway/app/migrate"
 	"jetway/discovery"
 	"jetway/internal/loop"
+	"jetway/proxy/tcp"
 	"jetway/tenant/proof"
 )
 
@@ -97,6 +98,17 @@ func (l *processLink) endMessages() {
 	if c, ok := l.Conn.(*net.UnixConn); ok {
 		c.CloseWrite()
 	}
+}
+
+// isSilent reports whether neither a message nor the end waits to be read.
+func (l *processLink) isSilent() bool {
+	is := true
+	if c, ok := l.Conn.(syscall.Conn); ok {
+		if raw, err := c.SyscallConn(); err == nil {
+			raw.Control(func(fd uintptr) { is = tcp.Silent(fd) }) // an error: this process has closed it
+		}
+	}
+	return is
 }
 
 // expect receives one of the messages without content.
@@ -417,6 +429,18 @@ func (lb *loadBalancer) leaveTo(next successor, l *processLink) {
 		lb.log.Error().Int("pid", next.PID).Msg("the new process has crashed; this one ends at once, so that Jetway can start again")
 		os.Exit(exitCrashed)
 	}()
+}
+
+// awaitNewsOfSuccessor returns when leaveTo has acted on all that has come from the next process. After a standstill, requests
+// arrive together with the news that it has died, and others have confirmed orders without this one.
+func (lb *loadBalancer) awaitNewsOfSuccessor() {
+	for !lb.next.isSilent() {
+		select {
+		case <-lb.nextStops:
+			return
+		case <-time.After(time.Millisecond):
+		}
+	}
 }
 
 // exitCrashed is the exit code if the process that replaces this one has crashed.

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -22,6 +23,8 @@ import (
 type upgradedSite struct {
 	*harness.Jetway
 	addr string
+	// forbidden counts the requests for /forbidden that members have got.
+	forbidden atomic.Int64
 }
 
 // application begins a session for each client without one, says which member it is, and
@@ -55,7 +58,13 @@ func startUpgraded(t *testing.T, opts ...harness.Option) *upgradedSite {
 	s := &upgradedSite{addr: harness.Loopback(harness.FreePort(t))}
 	var members strings.Builder
 	for _, id := range []string{"a", "b"} {
-		port := harness.StartMember(t, id, application(id)).Port
+		serve := application(id)
+		port := harness.StartMember(t, id, func(c *harness.MemberConn, r *harness.Request) {
+			if strings.HasPrefix(r.Line, "GET /forbidden") {
+				s.forbidden.Add(1)
+			}
+			serve(c, r)
+		}).Port
 		for _, domain := range []string{"d", "learn", "cookie"} {
 			fmt.Fprintf(&members, "    - {id: %s, domain: %s, host: 127.0.0.1, http: %d}\n", id, domain, port)
 		}
@@ -449,4 +458,53 @@ func TestFirstProcessLosesItsSuccessor(t *testing.T) {
 		t.Error("its client stays")
 	}
 	s.command(t, "status")
+}
+
+// TestFrozenProcessLosesItsSuccessor: it wakes with requests and with that news at once.
+func TestFrozenProcessLosesItsSuccessor(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	s := startUpgraded(t)
+	var kept []*harness.Client
+	for range 50 {
+		c := harness.Dial(t, s.addr)
+		c.Send(request("/"))
+		if _, err := c.Await("GET", harness.ClientTimeout); err != nil {
+			t.Fatal(err)
+		}
+		kept = append(kept, c)
+	}
+	var pids []int
+	for range 2 {
+		pids = append(pids, s.Current())
+		if out, err := s.Upgrade(t); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	s.command(t, "status")
+	isIn := func(pid int, states string) func() bool {
+		return func() bool {
+			threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+			return !slices.ContainsFunc(threads, func(path string) bool {
+				stat, _ := os.ReadFile(path)
+				_, state, found := strings.Cut(string(stat), ") ")
+				return found && !strings.Contains(states, state[:1])
+			})
+		}
+	}
+	syscall.Kill(pids[0], syscall.SIGSTOP)
+	defer syscall.Kill(pids[0], syscall.SIGCONT)
+	harness.Eventually(t, "the first process stands", isIn(pids[0], "T"))
+	syscall.Kill(pids[1], syscall.SIGKILL)
+	harness.Eventually(t, "the second process is dead", isIn(pids[1], "Z"))
+	for _, c := range kept {
+		c.Send(request("/forbidden"))
+	}
+	syscall.Kill(pids[0], syscall.SIGCONT)
+	for _, c := range kept {
+		c.Await("GET", harness.ClientTimeout) // it is closed
+	}
+	if s.command(t, "status"); s.forbidden.Load() > 0 {
+		t.Errorf("it has passed on %d requests without the orders", s.forbidden.Load())
+	}
 }
