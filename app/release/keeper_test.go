@@ -489,3 +489,23 @@ func TestReleaseToEmptyElasticDomain(t *testing.T) {
 	w.lackingSince = w.lackingSince.Add(-memberPatience)
 	f(fixedScaler{}, Worse)
 }
+
+// TestNoWayBackToDeadDomain: some errors are better than only errors.
+func TestNoWayBackToDeadDomain(t *testing.T) {
+	k, ctx := newKeeper(t, t.TempDir()), t.Context()
+	if _, _, err := k.Start(ctx, Order{Service: "shop", To: "green", Steps: []float64{100}, Every: time.Minute}); err != nil {
+		t.Fatal(err)
+	}
+	r, _ := k.record("shop")
+	_, members := configure("blue")
+	f := func(up []balancer.Member, want balancer.ReleaseState) {
+		t.Helper()
+		k.Router.SetMembers(up)
+		p := k.act(ctx, &watch{judge: newJudge(r.From, r.To, warmUpMax)}, r, Progress{Verdict: Worse})
+		if now, _ := k.record("shop"); now.State != want || strings.Contains(p.Detail, "member of blue") != (want == balancer.Running) {
+			t.Errorf("%s (%s), want %s", now.State, p.Detail, want)
+		}
+	}
+	f(members[1:], balancer.Running)
+	f(members, balancer.Aborted)
+}

@@ -287,6 +287,15 @@ func (k *Keeper) lacksMember(r *Record) (lacking *balancer.Cluster, onlyNew bool
 	return lacking, false
 }
 
+// cannotGoBack reports whether only the new domain can serve, as after the old one was stopped too early.
+func (k *Keeper) cannotGoBack(r *Record) bool {
+	hosts, _ := k.hostsOf(r)
+	serves := func(domain string) bool {
+		return slices.ContainsFunc(hosts, func(h *balancer.Host) bool { return k.canServe(h.ClusterIn(domain), time.Now().UnixNano()) })
+	}
+	return !serves(r.From) && serves(r.To)
+}
+
 // canServe reports whether a cluster has a member, or can start one.
 func (k *Keeper) canServe(c *balancer.Cluster, now int64) bool {
 	return c.CanServe(now) || c.Config.Elastic && (k.Scaler == nil || k.Scaler.CanStart(c.Config.Key.Pool()))
@@ -411,6 +420,9 @@ func (k *Keeper) Advance(ctx context.Context, o Order) (Status, store.Round, err
 func (k *Keeper) Abort(ctx context.Context, o Order) (Status, store.Round, error) {
 	return k.change(ctx, o, func(r *Record) ([]string, error) {
 		r.State, r.Reason = balancer.Aborted, byOperator
+		if k.cannotGoBack(r) {
+			return append(k.lostBy(r), fmt.Sprintf("no member of %s is up, so its requests fail", r.From)), nil
+		}
 		return k.lostBy(r), nil // one can always go back
 	})
 }
