@@ -528,3 +528,14 @@ func TestReleaseLearnsOfOtherStatus(t *testing.T) {
 		s.awaitAmount(amount)
 	}
 }
+
+func TestErrorWithoutPageVaries(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], pages: {member_errors: "404"}, domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/" {
+			http.NotFound(w, r)
+		}
+	}})
+	s.want("GET /missing", "status 404", "Vary: Accept")
+	s.want("GET /", "status 200", "!Vary")
+}

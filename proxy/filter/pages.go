@@ -170,7 +170,11 @@ func (p *Pages) New(env *Env) (Filter, error) {
 // facts reports whether a response gets a page.
 func (p *Pages) facts(x *Exchange) (f PageFacts, ok bool) {
 	status := x.Response.Status
+	isListed := slices.ContainsFunc(p.MemberErrors, func(r balancer.StatusRange) bool { return status >= r.Lo && status <= r.Hi })
 	if status < 400 || !x.Request.WantsPage() {
+		if isListed && !x.Own { // a CDN must not give it to browsers
+			vary(x, "Accept")
+		}
 		return f, false
 	}
 	f = PageFacts{Status: status, Reason: x.Reason, Message: x.Message, RequestID: string(x.ID)}
@@ -181,7 +185,7 @@ func (p *Pages) facts(x *Exchange) (f PageFacts, ok bool) {
 		return f, x.Message != ""
 	}
 	f.Reason, f.Message = MemberError, "The server cannot serve this request."
-	return f, slices.ContainsFunc(p.MemberErrors, func(r balancer.StatusRange) bool { return status >= r.Lo && status <= r.Hi })
+	return f, isListed
 }
 
 // showPage replaces the body, and the headers that describe it.
