@@ -132,7 +132,8 @@ type Timeouts struct {
 	// per second; slowest allowed rate of a request body while connections are short, see
 	// [security](security.md#slow-uploads); 0B: no limit
 	BodyMinRate int64 `key:"body_min_rate" is:"size" default:"512B"`
-	// idle client connection between two requests, or without progress of a request body, for which it is at least `header`
+	// idle client connection between two requests, or without progress of a request body, for which it is at least `header`. Make it longer than the idle time of
+	// a proxy in front (nginx: 60 s), or some of its requests get 502
 	Idle time.Duration `key:"idle" default:"60s" min:"1ms"`
 	// to connect to a member
 	Connect time.Duration `key:"connect" default:"1s" min:"1ms"`
@@ -149,7 +150,7 @@ type Timeouts struct {
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
 	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade.
 	// A stop closes idle connections at once, so take Jetway out of a load balancer in front first. In an upgrade they stay for this time, and a request
-	// that begins on one gets it again
+	// that begins on one gets it again. A request that is cut off gets no response, so a client such as curl can repeat it
 	Drain time.Duration `key:"drain" default:"30s"`
 }
 

@@ -49,7 +49,8 @@ func purgeCommand() *cobra.Command {
 		Use:   "purge",
 		Short: "Remove responses from the cache, on all peers and sites",
 		Long: `Removes the responses that meet all conditions. Those of shared_paths belong to
-every host, and to no tenant.`,
+every host, and to no tenant. A prefix is what clients ask for, so at an own host
+it lacks the path of the target.`,
 		Example: `  jetway cache purge --tenant acme
   jetway cache purge --host shop.example.com --prefix /static/
   jetway cache purge --all`,
