@@ -492,12 +492,14 @@ func TestReleaseToEmptyElasticDomain(t *testing.T) {
 
 // TestNoWayBackToDeadDomain: some errors are better than only errors.
 func TestNoWayBackToDeadDomain(t *testing.T) {
+	const clusters = "blue/worker* blue/mgt* green/worker green/mgt"
 	k, ctx := newKeeper(t, t.TempDir()), t.Context()
+	k.useClusters(clusters)
 	if _, _, err := k.Start(ctx, Order{Service: "shop", To: "green", Steps: []float64{100}, Every: time.Minute}); err != nil {
 		t.Fatal(err)
 	}
 	r, _ := k.record("shop")
-	_, members := configure("blue")
+	_, members := withClusters(clusters)
 	f := func(up []balancer.Member, want balancer.ReleaseState) {
 		t.Helper()
 		k.Router.SetMembers(up)
@@ -506,6 +508,7 @@ func TestNoWayBackToDeadDomain(t *testing.T) {
 			t.Errorf("%s (%s), want %s", now.State, p.Detail, want)
 		}
 	}
+	f(members[2:], balancer.Running)
 	f(members[1:], balancer.Running)
 	f(members, balancer.Aborted)
 }

@@ -287,13 +287,13 @@ func (k *Keeper) lacksMember(r *Record) (lacking *balancer.Cluster, onlyNew bool
 	return lacking, false
 }
 
-// cannotGoBack reports whether only the new domain can serve, as after the old one was stopped too early.
-func (k *Keeper) cannotGoBack(r *Record) bool {
-	hosts, _ := k.hostsOf(r)
-	serves := func(domain string) bool {
-		return slices.ContainsFunc(hosts, func(h *balancer.Host) bool { return k.canServe(h.ClusterIn(domain), time.Now().UnixNano()) })
+// deadWayBack returns a cluster of the old domain whose requests only the new one can serve, as after it was stopped too early; nil: there is none.
+func (k *Keeper) deadWayBack(r Record) *balancer.Cluster {
+	r.From, r.To = r.To, r.From
+	if c, isOnly := k.lacksMember(&r); isOnly {
+		return c
 	}
-	return !serves(r.From) && serves(r.To)
+	return nil
 }
 
 // canServe reports whether a cluster has a member, or can start one.
@@ -420,8 +420,8 @@ func (k *Keeper) Advance(ctx context.Context, o Order) (Status, store.Round, err
 func (k *Keeper) Abort(ctx context.Context, o Order) (Status, store.Round, error) {
 	return k.change(ctx, o, func(r *Record) ([]string, error) {
 		r.State, r.Reason = balancer.Aborted, byOperator
-		if k.cannotGoBack(r) {
-			return append(k.lostBy(r), fmt.Sprintf("no member of %s is up, so its requests fail", r.From)), nil
+		if c := k.deadWayBack(*r); c != nil {
+			return append(k.lostBy(r), fmt.Sprintf("no member of %s is up, so its requests fail", c.Config.Key)), nil
 		}
 		return k.lostBy(r), nil // one can always go back
 	})

@@ -135,10 +135,11 @@ func (k *Keeper) act(ctx context.Context, w *watch, r Record, p Progress) Progre
 	next, every := r.nextStep(), seconds(r.Every)
 	var err error
 	switch {
-	case p.Verdict == Worse && k.cannotGoBack(&r):
-		p.Detail += fmt.Sprintf("; Jetway goes back when a member of %s is up", r.From)
-		return p
 	case p.Verdict == Worse:
+		if c := k.deadWayBack(r); c != nil {
+			p.Detail += fmt.Sprintf("; Jetway goes back when a member of %s is up", c.Config.Key)
+			return p
+		}
 		r.State, r.Reason = balancer.Aborted, p.Detail
 	case now.Sub(stage.Since) < every, now.Sub(j.began) < every/2, next == 0 && stage.Percent < 100, !j.mayAdvance(p.Verdict, next > 0 && next < 100):
 		return p
