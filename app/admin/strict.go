@@ -151,6 +151,12 @@ func readForm(text string) url.Values {
 
 // checkFilters refuses a known parameter that is malformed, and another word for the tenant. Without it, the response could have the bills of all tenants.
 func (r *route) checkFilters(raw string) error {
+	query, _ := url.ParseQuery(raw) // the loop finds what is malformed
+	for _, name := range [...]string{"tenant", "tenants"} {
+		if given := query[name]; indexOf(r.query, name) >= 0 && len(given) > 1 && given[0] == "" {
+			return &order.FieldError{Field: name, Err: fmt.Errorf("the query has %s %d times; expected it once", quote(name), len(given))}
+		}
+	}
 	for pair := range strings.SplitSeq(raw, "&") {
 		given, text, _ := strings.Cut(pair, "=")
 		given, _ = url.QueryUnescape(given) // a malformed name is no known one
@@ -172,7 +178,7 @@ func (r *route) checkFilters(raw string) error {
 
 func meansTenant(parameter string) bool {
 	word := strings.NewReplacer("_", "", "-", "", "[", "", "]", "").Replace(strings.ToLower(parameter))
-	return strings.Contains(word, "tenant") || slices.Contains([]string{"id", "ids", "textid", "name", "names", "search"}, strings.TrimPrefix(word, "filter"))
+	return strings.Contains(word, "tenant") || strings.HasPrefix(word, "filter") || slices.Contains([]string{"id", "ids", "textid", "name", "names", "search", "q"}, word)
 }
 
 // isMeantAsJSON tells JSON, also broken JSON, from a form. curl calls both a form.

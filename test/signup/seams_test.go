@@ -421,7 +421,7 @@ func TestBillOfOneIsNotThatOfAll(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
-	for _, query := range []string{"tenant_id=1", "id=1", "tenantId=1", "Tenant=acme", "tenant[]=acme", "tenant_id=YQ==", "tenant_id[]=1", "filter[tenant]=acme", "filter[id]=1", "names=acme"} {
+	for _, query := range []string{"tenant_id=1", "id=1", "tenantId=1", "Tenant=acme", "tenant[]=acme", "tenant_id=YQ==", "tenant_id[]=1", "filter[tenant]=acme", "filter[name][eq]=acme", "names=acme", "tenant=&tenant=acme"} {
 		if r := b.call("GET", "/usage?"+query, ""); r.status != 422 {
 			t.Errorf("%s: %d %s", query, r.status, r.text)
 		}
