@@ -174,7 +174,7 @@ func (m *Membership) start(ctx context.Context, s *sourceState, all *sync.WaitGr
 // receive replaces what a source has found. If there are new host names, it waits
 // at most 2 seconds for their addresses.
 func (m *Membership) receive(s *sourceState, f Found) {
-	m.names.awaitNew(f.Members)
+	m.names.awaitNew(f.Members, strings.HasPrefix(s.name, balancer.SourceDNS+" "))
 	if s.source != nil && s.name != balancer.SourceGossip { // static members are what the operator wants, and gossip has checked its members
 		m.rejectOwnListeners(&f)
 	}

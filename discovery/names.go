@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -35,6 +36,7 @@ type hostNames struct {
 type hostEntry struct {
 	addrs      []netip.Addr // of the last successful lookup
 	problem    error        // of the last lookup; nil: it succeeded
+	isAbsolute bool         // DNS itself has given this name, so no search domain applies
 	lookingUp  bool
 	used       bool      // the current list contains it; see removeUnused
 	addedAt    time.Time // when it was first asked for
@@ -71,12 +73,14 @@ func (n *hostNames) entryLocked(host string) *hostEntry {
 
 // awaitNew looks up the host names that are new. It waits at most 2 seconds; refresh
 // looks up the others later.
-func (n *hostNames) awaitNew(members []balancer.Member) {
+func (n *hostNames) awaitNew(members []balancer.Member, areOfDNS bool) {
 	n.mu.Lock()
 	known := len(n.hosts)
 	for i := range members {
 		if _, err := netip.ParseAddr(members[i].Host); err != nil && members[i].Socket() == "" {
-			n.entryLocked(members[i].Host)
+			if e := n.entryLocked(members[i].Host); e != nil && areOfDNS {
+				e.isAbsolute = strings.Contains(members[i].Host, ".")
+			}
 		}
 	}
 	added := len(n.hosts) > known
@@ -102,20 +106,23 @@ func (n *hostNames) refresh(ctx context.Context, changed func()) {
 // whether any address has changed.
 func (n *hostNames) lookUpDue(ctx context.Context) (changed bool) {
 	now := time.Now()
-	var due []string
+	var due, asked []string
 	n.mu.Lock()
 	r := n.resolver
 	for host, e := range n.hosts {
 		if !e.lookingUp && !now.Before(e.nextLookup) {
 			e.lookingUp = true
-			due = append(due, host)
+			if due = append(due, host); e.isAbsolute {
+				host += "."
+			}
+			asked = append(asked, host)
 		}
 	}
 	n.mu.Unlock()
 	results := make([]bool, len(due))
 	loop.InParallel(len(due), lookupConcurrency, func(i int) {
 		defer loop.RecoverPanic(n.log, "member names")
-		addrs, err := r.Addresses(ctx, due[i])
+		addrs, err := r.Addresses(ctx, asked[i])
 		results[i] = n.storeResult(due[i], addrs, err, r.cfg.Interval)
 	})
 	return slices.Contains(results, true)

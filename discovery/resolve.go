@@ -50,7 +50,7 @@ func (r *Resolver) Addresses(ctx context.Context, host string) ([]netip.Addr, er
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout*time.Duration(max(len(r.cfg.Servers), systemServersMax)+1))
 	defer cancel()
 	found, err := r.lookup(ctx, host)
-	if err != nil {
+	if host = strings.TrimSuffix(host, "."); err != nil {
 		return nil, fmt.Errorf("cannot resolve %q: %w", announce.Clip(host), shortDNSError(err))
 	}
 	if found = UsableAddresses(found); len(found) == 0 {
