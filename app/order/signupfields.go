@@ -233,7 +233,10 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	}
 	own, table := &list[0], e.Router.Table()
 	named, isServed := table.TenantsAt(own.Target, own.Path)
-	named = slices.DeleteFunc(named, func(name string) bool { return name == t.Name })
+	byHost, _ := table.TenantsAt(own.Target, "") // of several rules for the host, the first counts
+	named = slices.DeleteFunc(named, func(name string) bool {
+		return name == t.Name || slices.Contains(byHost, name) && byHost[0] == t.Name
+	})
 	owners := table.TenantsAtAnyName(own.Host)
 	switch {
 	case !mustWork:

@@ -9,6 +9,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/tenant"
+	"jetway/tenant/stored"
 )
 
 // TestHostFollowsRenameAfterImport: the configuration can lack the service of a target for a while.
@@ -103,5 +104,24 @@ func TestReplacedHostsCountForTheLimit(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), "512 KiB") {
 			t.Errorf("got %v", err)
 		}
+	})
+}
+
+func TestTargetGoesByFirstRule(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c, _ := pair(t)
+		routing := routingWith(nil, "web: web")
+		routing.Clusters[0].Hosts = []string{"*.a.test"}
+		routing.Tenants, _ = tenant.NewResolver(tenant.Config{Identify: []tenant.Rule{{Host: "{tenant}.mgt.a.test"}, {Host: "{tenant}.a.test"}, {Path: "/t/{tenant}/"}}}, c.Stored.Live)
+		c.Router.Configure(routing)
+		f := func(name, target string, isValid bool) {
+			t.Helper()
+			if _, err := c.setHost(&stored.Tenant{Name: name}, Host{"own.test", target}, true); (err == nil) != isValid || err != nil && !strings.Contains(err.Error(), "is of tenant") {
+				t.Errorf("%s at %s: %v", name, target, err)
+			}
+		}
+		f("ash", "ash.mgt.a.test", true)
+		f("oak.mgt", "oak.mgt.a.test", false)
+		f("elm", "elm.mgt.a.test/t/ash", false)
 	})
 }
