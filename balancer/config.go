@@ -98,7 +98,7 @@ type ClusterConfig struct {
 	TenantMembers int `key:"tenant_members" max:"64"`
 	// replace the member's address in responses with the address that the client uses
 	_ struct{} `key:"rewrite"`
-	// in Location and Content-Location, if they contain the member's address, port or scheme
+	// in Location and Content-Location, if they contain the member's address, port or scheme; a path without a host gets a replaced prefix back in any case
 	RewriteLocation bool `key:"rewrite.location" default:"true"`
 	// in cookies: remove a Domain that is the member's host; add Secure if only the client uses TLS
 	RewriteCookies bool `key:"rewrite.cookies"`

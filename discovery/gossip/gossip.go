@@ -52,7 +52,8 @@ type Config struct {
 	Bind string `key:"bind,required,restart" is:"IP:port"`
 	// the address that other nodes connect to; empty: bind, or for 0.0.0.0 a private address of this machine, which can be the virtual one
 	Advertise string `key:"advertise,restart" is:"IP:port"`
-	// at least two addresses of load balancers or members; the own one may be among them
+	// at least two addresses of load balancers or members; the own one may be among them. Plain Serf agents do not join again after all load balancers
+	// have left, so one with a new `state_dir` needs the address of one of them
 	Join []string `key:"join" is:"host:port"`
 	// finds other nodes in the same network by multicast, like `serf agent -discover NAME`; up to 50 letters, digits, -
 	// and _; empty: off

@@ -23,7 +23,8 @@ type DNSRecords struct {
 	// the name that Jetway looks up; must be unique. The ID of a target lacks the labels that it shares with this name, so `web1.east.test` and `web1.west.test` can clash
 	Name   string          `key:"name,required" is:"DNS name"`
 	Member balancer.Member `key:",inline" only:"domain,sub_domain,http,https,capacity,backup,zone"` // what all members have in common
-	// for plain HTTP; without http and https, Jetway looks up SRV records, which have the ports
+	// for plain HTTP; without http and https, Jetway looks up SRV records, which have the ports. A target gets the address that comes with
+	// its record, even if that is only the IPv6 one. One that no longer resolves keeps its last address
 	_ struct{} `key:"http,optional"`
 	// true: the ports in SRV records are for HTTPS
 	TLS bool `key:"tls"`
