@@ -174,7 +174,7 @@ func (m *Membership) start(ctx context.Context, s *sourceState, all *sync.WaitGr
 // receive replaces what a source has found. If there are new host names, it waits
 // at most 2 seconds for their addresses.
 func (m *Membership) receive(s *sourceState, f Found) {
-	m.names.awaitNew(f.Members, strings.HasPrefix(s.name, balancer.SourceDNS+" "))
+	m.names.awaitNew(f.Members, s.name)
 	if s.source != nil && s.name != balancer.SourceGossip { // static members are what the operator wants, and gossip has checked its members
 		m.rejectOwnListeners(&f)
 	}
@@ -229,7 +229,7 @@ func (m *Membership) rejectOwnListeners(f *Found) {
 	f.Members = slices.DeleteFunc(slices.Clone(f.Members), func(member balancer.Member) bool {
 		hosts := []string{member.Host}
 		if _, err := netip.ParseAddr(member.Host); err != nil && member.Socket() == "" {
-			used, _ := preferIPv4(m.names.addresses(member.Host))
+			used, _ := preferIPv4(m.names.addresses(member.Host, ""))
 			for _, a := range used {
 				hosts = append(hosts, a.String())
 			}
@@ -317,7 +317,16 @@ func (m *Membership) CurrentLists() map[string]MemberList {
 
 // Inherit uses the lists of the previous process until the sources have their own.
 // Call it before Configure.
-func (m *Membership) Inherit(lists map[string]MemberList) { m.inherited = lists }
+func (m *Membership) Inherit(lists map[string]MemberList) {
+	m.inherited = lists
+	for source, list := range lists { // its names are looked up before it has started
+		for _, member := range list.Members {
+			if _, err := netip.ParseAddr(member.Host); err != nil && member.Socket() == "" {
+				m.names.addresses(member.Host, source)
+			}
+		}
+	}
+}
 
 // Warnings returns the problems of sources that an operator should solve.
 func (m *Membership) Warnings() (lines []string) {

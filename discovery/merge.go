@@ -61,7 +61,7 @@ func merge(sources []*sourceState, names *hostNames, isOwnListener func(string, 
 				l.add(m, addr.Unmap(), from)
 				continue
 			}
-			addrs, other := preferIPv4(names.addresses(m.Host))
+			addrs, other := preferIPv4(names.addresses(m.Host, s.name))
 			if other.IsValid() && m.Source != balancer.SourceGossip && !isOwnListener(other.String(), &m) {
 				m.OtherHost = other.String()
 			}

@@ -63,24 +63,26 @@ func (n *hostNames) config() DNSConfig {
 }
 
 // entryLocked returns the entry of a host name. It adds a new one that is due now. If
-// there are too many, it returns nil.
-func (n *hostNames) entryLocked(host string) *hostEntry {
+// there are too many, it returns nil. source is the name of one that lists it, or empty.
+func (n *hostNames) entryLocked(host, source string) *hostEntry {
 	if n.hosts[host] == nil && len(n.hosts) < hostsMax {
 		n.hosts[host] = &hostEntry{addedAt: time.Now(), retry: loop.Backoff{First: resolveRetry}}
 	}
-	return n.hosts[host]
+	e := n.hosts[host]
+	if e != nil && strings.HasPrefix(source, balancer.SourceDNS+" ") {
+		e.isAbsolute = strings.Contains(host, ".")
+	}
+	return e
 }
 
 // awaitNew looks up the host names that are new. It waits at most 2 seconds; refresh
 // looks up the others later.
-func (n *hostNames) awaitNew(members []balancer.Member, areOfDNS bool) {
+func (n *hostNames) awaitNew(members []balancer.Member, source string) {
 	n.mu.Lock()
 	known := len(n.hosts)
 	for i := range members {
 		if _, err := netip.ParseAddr(members[i].Host); err != nil && members[i].Socket() == "" {
-			if e := n.entryLocked(members[i].Host); e != nil && areOfDNS {
-				e.isAbsolute = strings.Contains(members[i].Host, ".")
-			}
+			n.entryLocked(members[i].Host, source)
 		}
 	}
 	added := len(n.hosts) > known
@@ -158,10 +160,10 @@ func (n *hostNames) storeResult(host string, addrs []netip.Addr, err error, inte
 }
 
 // addresses returns the last known addresses of a host name.
-func (n *hostNames) addresses(host string) []netip.Addr {
+func (n *hostNames) addresses(host, source string) []netip.Addr {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	e := n.entryLocked(host)
+	e := n.entryLocked(host, source)
 	if e == nil {
 		return nil
 	}
@@ -184,7 +186,7 @@ func (m *Membership) CurrentAddresses() map[string][]netip.Addr {
 func (m *Membership) InheritAddresses(all map[string][]netip.Addr) {
 	m.names.mu.Lock()
 	for host, addrs := range all {
-		if e := m.names.entryLocked(host); e != nil && len(e.addrs) == 0 {
+		if e := m.names.entryLocked(host, ""); e != nil && len(e.addrs) == 0 {
 			e.addrs = addrs
 		}
 	}

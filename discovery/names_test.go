@@ -233,11 +233,17 @@ func TestInheritedAddresses(t *testing.T) {
 func TestTargetOfSRVIsAbsolute(t *testing.T) {
 	z := &zone{names: map[string]string{"web.test.": "10.0.0.1", "web.test": "10.0.0.2"}}
 	for source, want := range map[string]string{balancer.SourceDNS + " _http._tcp.test": "[10.0.0.1]", balancer.SourceStatic: "[10.0.0.2]"} {
-		m := NewMembership(discoverytest.Router(t), DNSConfig{}, zerolog.Nop())
-		m.names.resolver.lookup = z.lookup
-		m.receive(&sourceState{name: source}, Found{Members: []balancer.Member{{ID: "m", Domain: "d", Host: "web.test", HTTP: 80}}})
-		if got := fmt.Sprint(m.CurrentAddresses()["web.test"]); got != want {
-			t.Errorf("%s: %s, want %s", source, got, want)
+		for _, isUpgrade := range []bool{false, true} {
+			m, list := NewMembership(discoverytest.Router(t), DNSConfig{}, zerolog.Nop()), []balancer.Member{{ID: "m", Domain: "d", Host: "web.test", HTTP: 80}}
+			if m.names.resolver.lookup = z.lookup; isUpgrade {
+				m.Inherit(map[string]MemberList{source: {Members: list}})
+				m.names.lookUpDue(t.Context())
+			} else {
+				m.receive(&sourceState{name: source}, Found{Members: list})
+			}
+			if got := fmt.Sprint(m.CurrentAddresses()["web.test"]); got != want {
+				t.Errorf("%s, upgrade %t: %s, want %s", source, isUpgrade, got, want)
+			}
 		}
 	}
 }
