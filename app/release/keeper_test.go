@@ -493,22 +493,29 @@ func TestReleaseToEmptyElasticDomain(t *testing.T) {
 // TestNoWayBackToDeadDomain: some errors are better than only errors.
 func TestNoWayBackToDeadDomain(t *testing.T) {
 	const clusters = "blue/worker* blue/mgt* green/worker green/mgt"
-	k, ctx := newKeeper(t, t.TempDir()), t.Context()
-	k.useClusters(clusters)
-	if _, _, err := k.Start(ctx, Order{Service: "shop", To: "green", Steps: []float64{100}, Every: time.Minute}); err != nil {
-		t.Fatal(err)
-	}
-	r, _ := k.record("shop")
-	_, members := withClusters(clusters)
-	f := func(up []balancer.Member, want balancer.ReleaseState) {
+	f := func(downAtFirst, downLater string, want balancer.ReleaseState) {
 		t.Helper()
-		k.Router.SetMembers(up)
-		p := k.act(ctx, &watch{judge: newJudge(r.From, r.To, warmUpMax)}, r, Progress{Verdict: Worse})
+		k, ctx := newKeeper(t, t.TempDir()), t.Context()
+		k.useClusters(clusters)
+		if _, _, err := k.Start(ctx, Order{Service: "shop", To: "green", Steps: []float64{100}, Every: time.Minute}); err != nil {
+			t.Fatal(err)
+		}
+		r, _ := k.record("shop")
+		w := &watch{judge: newJudge(r.From, r.To, warmUpMax), figures: k.Usage.Watch(meter.Query{})}
+		for _, down := range []string{downAtFirst, downLater} {
+			_, members := withClusters(clusters)
+			k.Router.SetMembers(slices.DeleteFunc(members, func(m balancer.Member) bool { return strings.Contains(down, m.ID) }))
+			k.lookAt(ctx, w, r)
+		}
+		p := k.act(ctx, w, r, Progress{Verdict: Worse})
 		if now, _ := k.record("shop"); now.State != want || strings.Contains(p.Detail, "member of blue") != (want == balancer.Running) {
-			t.Errorf("%s (%s), want %s", now.State, p.Detail, want)
+			t.Errorf("without %q, then %q: %s (%s), want %s", downAtFirst, downLater, now.State, p.Detail, want)
 		}
 	}
-	f(members[2:], balancer.Running)
-	f(members[1:], balancer.Running)
-	f(members, balancer.Aborted)
+	f("", "blue/worker", balancer.Running)
+	f("blue/mgt", "blue/mgt blue/worker", balancer.Running)
+	f("blue/mgt blue/worker", "blue/mgt blue/worker", balancer.Running)
+	f("blue/worker", "", balancer.Aborted)
+	f("blue/mgt", "blue/mgt", balancer.Aborted)
+	f("", "blue/mgt green/worker", balancer.Aborted)
 }

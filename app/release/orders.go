@@ -264,36 +264,39 @@ func (k *Keeper) hostsOf(r *Record) ([]*balancer.Host, bool) {
 // lacksMember returns a cluster of the new domain that cannot serve; nil: there is none. onlyNew says that the old
 // domain could serve its requests.
 func (k *Keeper) lacksMember(r *Record) (lacking *balancer.Cluster, onlyNew bool) {
-	hosts, _ := k.hostsOf(r)
-	now, serves := time.Now().UnixNano(), false
-	for _, h := range hosts {
-		switch to := h.ClusterIn(r.To); {
-		case k.canServe(to, now):
-			serves = true
-		case k.canServe(h.ClusterIn(r.From), now):
-			return to, true
-		default:
-			lacking = to
-		}
-		for _, to := range k.Router.Table().ClustersByRule(h, h.ClusterIn(r.To), nil) {
-			if from := h.ClusterIn(r.From).Counterpart(to); !k.canServe(to, now) && from != nil && k.canServe(from, now) {
-				return to, true
-			}
-		}
+	if lost := k.lostClusters(r); len(lost) > 0 {
+		return lost[0], true
 	}
-	if serves {
-		return nil, false
+	hosts, _ := k.hostsOf(r)
+	for _, h := range hosts {
+		if lacking = h.ClusterIn(r.To); k.canServe(lacking, time.Now().UnixNano()) {
+			return nil, false
+		}
 	}
 	return lacking, false
 }
 
-// deadWayBack returns a cluster of the old domain whose requests only the new one can serve, as after it was stopped too early; nil: there is none.
-func (k *Keeper) deadWayBack(r Record) *balancer.Cluster {
-	r.From, r.To = r.To, r.From
-	if c, isOnly := k.lacksMember(&r); isOnly {
-		return c
+// lostClusters returns those of the new domain that cannot serve, although the old domain could serve their requests.
+func (k *Keeper) lostClusters(r *Record) (lost []*balancer.Cluster) {
+	hosts, _ := k.hostsOf(r)
+	now := time.Now().UnixNano()
+	for _, h := range hosts {
+		if to := h.ClusterIn(r.To); !k.canServe(to, now) && k.canServe(h.ClusterIn(r.From), now) {
+			lost = append(lost, to)
+		}
+		for _, to := range k.Router.Table().ClustersByRule(h, h.ClusterIn(r.To), nil) {
+			if from := h.ClusterIn(r.From).Counterpart(to); !k.canServe(to, now) && from != nil && k.canServe(from, now) {
+				lost = append(lost, to)
+			}
+		}
 	}
-	return nil
+	return lost
+}
+
+// lostByGoingBack is lostClusters for the old domain.
+func (k *Keeper) lostByGoingBack(r Record) []*balancer.Cluster {
+	r.From, r.To = r.To, r.From
+	return k.lostClusters(&r)
 }
 
 // canServe reports whether a cluster has a member, or can start one.
@@ -420,8 +423,8 @@ func (k *Keeper) Advance(ctx context.Context, o Order) (Status, store.Round, err
 func (k *Keeper) Abort(ctx context.Context, o Order) (Status, store.Round, error) {
 	return k.change(ctx, o, func(r *Record) ([]string, error) {
 		r.State, r.Reason = balancer.Aborted, byOperator
-		if c := k.deadWayBack(*r); c != nil {
-			return append(k.lostBy(r), fmt.Sprintf("no member of %s is up, so its requests fail", c.Config.Key)), nil
+		if lost := k.lostByGoingBack(*r); len(lost) > 0 {
+			return append(k.lostBy(r), fmt.Sprintf("no member of %s is up, so its requests fail", lost[0].Config.Key)), nil
 		}
 		return k.lostBy(r), nil // one can always go back
 	})

@@ -38,6 +38,8 @@ type watch struct {
 	lookedAt     time.Time
 	lackingSince time.Time // since when the new domain has no member; zero: it has one
 	incompleteAt time.Time // when the figures have last lacked a peer that is alive
+
+	wasUp map[balancer.ClusterID]bool // the clusters of the old domain that could serve at a look
 }
 
 // look looks at all releases once.
@@ -103,6 +105,7 @@ func (k *Keeper) lookAt(ctx context.Context, w *watch, r Record) Progress {
 		w.stage, w.shares = stage, k.shares(ctx, &r)
 		j.beginStage(time.Now(), k.history(ctx, &r))
 	}
+	k.noteOldClusters(w, &r)
 	now := time.Now()
 	w.lookedAt = now
 	p := Progress{Number: r.Number, Stage: len(r.Stages), Time: now.UTC(), Shares: w.shares, Old: j.old.side(), New: j.new.side(), WorseTenants: j.worseTenants()}
@@ -126,6 +129,28 @@ func (k *Keeper) lookAt(ctx context.Context, w *watch, r Record) Progress {
 	return p
 }
 
+// deadWayBack returns a cluster of the old domain that was stopped too early; nil: there is none, or the new domain lacks one too.
+// One that was never up beside others is probably not in use.
+func (k *Keeper) deadWayBack(w *watch, r Record) *balancer.Cluster {
+	for _, c := range k.lostByGoingBack(r) {
+		if (len(w.wasUp) == 0 || w.wasUp[c.Config.Key]) && len(k.lostClusters(&r)) == 0 {
+			return c
+		}
+	}
+	return nil
+}
+
+func (k *Keeper) noteOldClusters(w *watch, r *Record) {
+	if w.wasUp == nil {
+		w.wasUp = map[balancer.ClusterID]bool{}
+	}
+	for _, c := range k.Router.Table().Clusters() {
+		if c.Config.Key.Domain == r.From && k.canServe(c, time.Now().UnixNano()) {
+			w.wasUp[c.Config.Key] = true
+		}
+	}
+}
+
 // act takes the next step of a release, or takes it back, if it is time for this.
 func (k *Keeper) act(ctx context.Context, w *watch, r Record, p Progress) Progress {
 	j, stage, now := w.judge, r.Stages[len(r.Stages)-1], w.lookedAt
@@ -136,7 +161,7 @@ func (k *Keeper) act(ctx context.Context, w *watch, r Record, p Progress) Progre
 	var err error
 	switch {
 	case p.Verdict == Worse:
-		if c := k.deadWayBack(r); c != nil {
+		if c := k.deadWayBack(w, r); c != nil {
 			p.Detail += fmt.Sprintf("; Jetway goes back when a member of %s is up", c.Config.Key)
 			return p
 		}
