@@ -233,10 +233,14 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	}
 	own, table := &list[0], e.Router.Table()
 	named, isServed := table.TenantsAt(own.Target, own.Path)
-	byHost, _ := table.TenantsAt(own.Target, "") // of several rules for the host, the first counts
-	named = slices.DeleteFunc(named, func(name string) bool {
-		return name == t.Name || slices.Contains(byHost, name) && byHost[0] == t.Name
-	})
+	if byHost, _ := table.TenantsAt(own.Target, ""); len(byHost) > 0 && byHost[0] == t.Name { // of several rules for the host, the first counts
+		for _, name := range byHost {
+			if i := slices.Index(named, name); i >= 0 { // the path can name it again
+				named = slices.Delete(named, i, i+1)
+			}
+		}
+	}
+	named = slices.DeleteFunc(named, func(name string) bool { return name == t.Name })
 	owners := table.TenantsAtAnyName(own.Host)
 	switch {
 	case !mustWork:

@@ -123,5 +123,6 @@ func TestTargetGoesByFirstRule(t *testing.T) {
 		f("ash", "ash.mgt.a.test", true)
 		f("oak.mgt", "oak.mgt.a.test", false)
 		f("elm", "elm.mgt.a.test/t/ash", false)
+		f("elm", "elm.mgt.a.test/t/elm.mgt", false)
 	})
 }
