@@ -53,6 +53,22 @@ func isLockOf(lock *os.File, dir string) bool {
 // noteStopping lets the next process wait for the lock, which can be nil. This needs no room on the disk.
 func noteStopping(lock *os.File) { lock.Truncate(1) }
 
+// noteReplaced lets a start wait for this process, which shares the lock with its successor: if that one dies while this one is
+// frozen, nobody serves. The mark is a lock of the other kind, which belongs to the process and ends when it closes the file.
+func noteReplaced(lock *os.File) {
+	syscall.FcntlFlock(lock.Fd(), syscall.F_SETLK, &syscall.Flock_t{Type: syscall.F_RDLCK}) // after an error, a start does not wait
+}
+
+func hasReplacedProcess(dir string) bool {
+	lock, err := os.Open(filepath.Join(dir, lockFile))
+	if err != nil {
+		return false
+	}
+	defer lock.Close()
+	held := syscall.Flock_t{Type: syscall.F_WRLCK}
+	return syscall.FcntlFlock(lock.Fd(), syscall.F_GETLK, &held) == nil && held.Type == syscall.F_RDLCK
+}
+
 // stopMargin is how much longer than timeouts.drain a start waits for the end of a stop.
 const stopMargin = time.Minute
 
@@ -70,7 +86,11 @@ func awaitStop(cfg *config.Config, log zerolog.Logger) (hasWaited bool) {
 
 func isStopping(dir, file string) bool {
 	info, err := os.Stat(filepath.Join(dir, lockFile))
-	return dir != "" && err == nil && (info.Size() > 0 || string(readRecord(dir)) == startRecord(file, true)) && isLocked(dir) // 0.3.0 writes only the record
+	if dir == "" || err != nil {
+		return false
+	}
+	isRecorded := string(readRecord(dir)) == startRecord(file, true) // 0.3.0 writes only the record
+	return (info.Size() > 0 || isRecorded || hasReplacedProcess(dir)) && isLocked(dir)
 }
 
 // isLocked reports whether a process uses a folder for state. It holds the lock for a moment, in which no other can get it.

@@ -393,6 +393,31 @@ func TestStartDuringStop(t *testing.T) {
 	}
 }
 
+// TestStartBesideFrozenProcess: the process before an upgrade still has the lock of the state, and the one after it is dead.
+func TestStartBesideFrozenProcess(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	s := startUpgraded(t, harness.ExitCode(1))
+	harness.Dial(t, s.addr).Send("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1\r\n\r\n")
+	harness.Eventually(t, "the request is in flight", func() bool { return s.Metric("jetway_requests_in_flight") == "1" })
+	old := s.Current()
+	if out, err := s.Upgrade(t); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	s.command(t, "maintenance", "on", "learn")
+	dying := s.Current()
+	freeze(t, old)
+	syscall.Kill(dying, syscall.SIGKILL)
+	harness.Eventually(t, "the second process is dead", isIn(dying, "Z"))
+	next := harness.StartToolIn(t, s.Dir, "env", "STATE_DIRECTORY="+filepath.Join(s.Dir, "state"), "RUNTIME_DIRECTORY="+s.RuntimeDir, harness.Binary(t), "run")
+	harness.Eventually(t, "the next process waits", func() bool { return strings.Contains(next.Log(), "waiting for the previous process") })
+	syscall.Kill(old, syscall.SIGCONT)
+	harness.Eventually(t, "it is ready", func() bool { return strings.Contains(next.Log(), `"ready"`) })
+	if out := s.command(t, "orders"); !strings.Contains(out, "maintenance off learn") {
+		t.Error(out)
+	}
+}
+
 // TestLongRequest: a request that takes longer than timeouts.drain is cut off. The first
 // process then still waits for the new one, because its parent knows only the first.
 func TestLongRequest(t *testing.T) {
@@ -482,19 +507,7 @@ func TestFrozenProcessLosesItsSuccessor(t *testing.T) {
 		}
 	}
 	s.command(t, "status")
-	isIn := func(pid int, states string) func() bool {
-		return func() bool {
-			threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-			return !slices.ContainsFunc(threads, func(path string) bool {
-				stat, _ := os.ReadFile(path)
-				_, state, found := strings.Cut(string(stat), ") ")
-				return found && !strings.Contains(states, state[:1])
-			})
-		}
-	}
-	syscall.Kill(pids[0], syscall.SIGSTOP)
-	defer syscall.Kill(pids[0], syscall.SIGCONT)
-	harness.Eventually(t, "the first process stands", isIn(pids[0], "T"))
+	freeze(t, pids[0])
 	syscall.Kill(pids[1], syscall.SIGKILL)
 	harness.Eventually(t, "the second process is dead", isIn(pids[1], "Z"))
 	for _, c := range kept {
@@ -506,5 +519,24 @@ func TestFrozenProcessLosesItsSuccessor(t *testing.T) {
 	}
 	if s.command(t, "status"); s.forbidden.Load() > 0 {
 		t.Errorf("it has passed on %d requests without the orders", s.forbidden.Load())
+	}
+}
+
+// freeze stops a process until it gets SIGCONT, or the test ends.
+func freeze(t *testing.T, pid int) {
+	syscall.Kill(pid, syscall.SIGSTOP)
+	t.Cleanup(func() { syscall.Kill(pid, syscall.SIGCONT) })
+	harness.Eventually(t, "the process stands", isIn(pid, "T"))
+}
+
+// isIn returns the condition that all threads of a process are in one of some states of /proc.
+func isIn(pid int, states string) func() bool {
+	return func() bool {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+		return !slices.ContainsFunc(threads, func(path string) bool {
+			stat, _ := os.ReadFile(path)
+			_, state, found := strings.Cut(string(stat), ") ")
+			return found && !strings.Contains(states, state[:1])
+		})
 	}
 }
