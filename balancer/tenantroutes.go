@@ -97,7 +97,7 @@ func (t *Table) OnlyTarget(name string) (string, error) {
 			if path == h.Folder() && path != "" {
 				rank = 2
 			}
-			if !strings.HasPrefix(host, "*") && t.host([]byte(host), []byte(path+"/")) == h && !slices.Contains(byRank[rank], host+path) {
+			if !strings.HasPrefix(host, "*") && t.host([]byte(host), []byte(path+"/")) == h && !h.findsOther(host, path, name) && !slices.Contains(byRank[rank], host+path) {
 				byRank[rank] = append(byRank[rank], host+path)
 			}
 		}
@@ -120,9 +120,15 @@ func (t *Table) OnlyTarget(name string) (string, error) {
 	return "", errors.New("the target is missing; expected the host at which Jetway serves the tenant, which can have a path")
 }
 
+// findsOther reports whether the first rule that finds a name at an address finds another one.
+func (h *Host) findsOther(host, path, name string) bool {
+	names := h.identify.AllNames(&tenant.Request{Host: []byte(host), Path: []byte(path + "/")})
+	return len(names) > 0 && names[0] != name
+}
+
 // TakenAddress returns an address that a tenant with this name would have like all others, but that the configuration or a
-// route uses for something else, such as www.example.com beside *.example.com; empty: there is none. An address is meant for the tenant
-// if the configuration lists its name, or if the service has rules of its own that find it there.
+// route uses for something else, such as www.example.com beside *.example.com, or for another tenant; empty: there is none.
+// An address is meant for the tenant if the configuration lists its name, or if the service has rules of its own that find it there.
 func (t *Table) TakenAddress(name string) string {
 	const other = "x0-another-name"
 	if t.ListsName(name) != "" {
@@ -140,7 +146,8 @@ func (t *Table) TakenAddress(name string) string {
 			req := tenant.Request{Host: []byte(host), Path: []byte(path + "/")}
 			at := t.host(req.Host, req.Path)
 			isMeant := at == h || at != nil && at.identify != t.tenants.Identifier("") && slices.Contains(at.identify.AllNames(&req), name)
-			if !isMeant || t.IsAdminHost(req.Host) {
+			isOfOther := h.findsOther(host, path, name) && !h.findsOther(usualHost, usualPath, other)
+			if !isMeant || t.IsAdminHost(req.Host) || at == h && isOfOther {
 				taken = append(taken, host+path)
 			}
 		}

@@ -30,3 +30,23 @@ services: {shared: {hosts: [app.test, "*.app.test"], members: [10.0.0.9:80]}, ot
 	f(members+`hosts: [acme.app.test], identify: [{host: "{tenant}.app.test"}]`, "acme", "", "")
 	f("hosts: [acme.app.test], domains: {own: {"+members+"tenants: [acme]}}", "acme", "", "")
 }
+
+// TestAddressOfEarlierRule: the requests for such a tenant would be those of another.
+func TestAddressOfEarlierRule(t *testing.T) {
+	t.Parallel()
+	const admin, plain = `{host: "{tenant}.mgt.app.test"}`, `{host: "{tenant}.app.test"}`
+	f := func(rules, name, taken, target string) {
+		t.Helper()
+		_, table, err := loadPlaces(t, `tenants: {identify: [`+rules+`], directory: {file: t.csv}}
+services: {shared: {hosts: ["*.app.test"], members: [10.0.0.9:80]}}`, "t.csv", "acme,1\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		equal(t, "taken address", table.TakenAddress(name), taken)
+		got, _ := table.OnlyTarget(name)
+		equal(t, "only target", got, target)
+	}
+	f(admin+","+plain, "acme.mgt", "acme.mgt.app.test", "acme.mgt.mgt.app.test")
+	f(admin+","+plain, "oak", "", "")
+	f(plain+","+admin, "oak", "", "oak.app.test") // the second rule counts for nobody
+}
