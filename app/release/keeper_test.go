@@ -511,6 +511,11 @@ func TestNoWayBackToDeadDomain(t *testing.T) {
 		if now, _ := k.record("shop"); now.State != want || strings.Contains(p.Detail, "member of blue") != (want == balancer.Running) {
 			t.Errorf("without %q, then %q: %s (%s), want %s", downAtFirst, downLater, now.State, p.Detail, want)
 		}
+		p.Number, p.Stage = r.Number, len(r.Stages)
+		k.progress = map[string]Progress{"shop": p}
+		if said := fmt.Sprint(k.Warnings()); want == balancer.Running && (!strings.Contains(said, "member of blue") || strings.Contains(said, "release abort")) {
+			t.Errorf("the warning is %s", said)
+		}
 	}
 	f("", "blue/worker", balancer.Running)
 	f("blue/mgt", "blue/mgt blue/worker", balancer.Running)

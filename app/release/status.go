@@ -222,6 +222,8 @@ func (k *Keeper) Warnings() (list []problem.Problem) {
 		case s.State == balancer.Aborted && s.Reason != byOperator && time.Since(s.Changed) < abortShown:
 			lines = append(lines, name+" was taken back: "+s.Reason)
 		case s.State != balancer.Running || p == nil:
+		case p.Verdict == Worse && len(s.Steps) > 0: // it goes back by itself as soon as it can
+			lines = append(lines, name+" is worse than before: "+p.Detail)
 		case p.Verdict == Worse:
 			lines = append(lines, fmt.Sprintf("%s is worse than before: %s; \"jetway release abort %s\" takes it back", name, p.Detail, s.Service))
 		case s.NextAt != nil && time.Since(*s.NextAt) > max(seconds(s.Every), time.Minute):
