@@ -175,6 +175,8 @@ func TestKeysWarnings(t *testing.T) {
 	}
 	f("tenant,sha256,note\n# a comment\n#removed acme,HASH\nacme,HASH,x\n", "")
 	f("acme,HASH,active\n", "")
+	f("tenant,sha256,name\nacme,HASH,NULL\n", "")
+	f("tenant,sha256\nNULL,HASH\nNULL,HASH\n", "line 2: NULL in column tenant")
 	f("tenant;sha256;Expires At\nacme;HASH;2020\n", "the column expires_at is ignored")
 	f("name,tenant,sha256\n#1 billing,acme,HASH\n", "line 2: the row is ignored")
 	f("tenant,sha256\n#N/A,jw_secret\n", "line 2: the row is ignored")

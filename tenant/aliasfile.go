@@ -149,7 +149,7 @@ func ReadKeys(content string) (*Aliases, error) {
 	return l.result(), r.Err()
 }
 
-// KeysWarnings says what ReadKeys leaves out, although it was probably meant to count. It quotes no cell, see parseKey.
+// KeysWarnings says what ReadKeys probably takes in another way than it was meant. It quotes no cell, see parseKey.
 func KeysWarnings(content string) (list []*sheet.LineError) {
 	for _, name := range []string{"active", "is_active", "enabled", "disabled", "revoked", "revoked_at", "deleted_at", "expires", "expires_at"} {
 		s := keysSchema()
@@ -158,13 +158,16 @@ func KeysWarnings(content string) (list []*sheet.LineError) {
 			list = append(list, &sheet.LineError{Line: r.HeaderLine(), Err: problem.New("the column "+name+" is ignored, so each listed key works", "only the rows of valid keys, without this column")})
 		}
 	}
-	if !strings.Contains(content, "#") {
+	if !strings.Contains(content, "#") && !strings.Contains(content, "NULL") {
 		return list
 	}
-	r := sheet.NewReader(content, keysSchema())
+	r, hasNull := sheet.NewReader(content, keysSchema()), false
 	for seen := len(r.Warnings); r.Next(); seen = len(r.Warnings) {
 		if r.IsComment() && len(r.Warnings) > seen {
 			list = append(list, &sheet.LineError{Line: r.Line(), Err: problem.New("the row is ignored, because it begins with #", "another first cell, if this is a key")})
+		} else if !r.IsComment() && r.Values[0] == "NULL" && !hasNull {
+			hasNull = true
+			list = append(list, &sheet.LineError{Line: r.Line(), Err: problem.New(`NULL in column tenant counts as the name "null"`, "only keys that have a tenant")})
 		}
 	}
 	return list
