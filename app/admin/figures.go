@@ -385,6 +385,9 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 			break
 		}
 	}
+	if q.Tenant == nil && r.URL.Query().Has("tenant") { // probably an empty variable of a script
+		v.Warnings = append(v.Warnings, "the parameter tenant is empty, so the bill has all tenants")
+	}
 	if q.Tenant != nil && len(v.Sums)+len(v.Records)+v.Namesakes == 0 {
 		unknown, _ := s.unknownTenantWarningsIn(ctx, *q.Tenant, q, true)
 		v.Warnings = append(v.Warnings, unknown...)

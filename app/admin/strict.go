@@ -177,8 +177,8 @@ func (r *route) checkFilters(raw string) error {
 }
 
 func meansTenant(parameter string) bool {
-	word := strings.NewReplacer("_", "", "-", "", "[", "", "]", "").Replace(strings.ToLower(parameter))
-	return strings.Contains(word, "tenant") || strings.HasPrefix(word, "filter") || slices.Contains([]string{"id", "ids", "textid", "name", "names", "search", "q"}, word)
+	word := strings.NewReplacer("_", "", "-", "", "[", "", "]", "", "$", "").Replace(strings.ToLower(parameter))
+	return strings.Contains(word, "tenant") || strings.HasPrefix(word, "filter") || slices.Contains([]string{"id", "ids", "textid", "name", "names", "search", "q", "query"}, word)
 }
 
 // isMeantAsJSON tells JSON, also broken JSON, from a form. curl calls both a form.

@@ -421,7 +421,7 @@ func TestBillOfOneIsNotThatOfAll(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
-	for _, query := range []string{"tenant_id=1", "id=1", "tenantId=1", "Tenant=acme", "tenant[]=acme", "tenant_id=YQ==", "tenant_id[]=1", "filter[tenant]=acme", "filter[name][eq]=acme", "names=acme", "tenant=&tenant=acme"} {
+	for _, query := range []string{"tenant_id=1", "id=1", "tenantId=1", "Tenant=acme", "tenant[]=acme", "tenant_id=YQ==", "tenant_id[]=1", "filter[tenant]=acme", "filter[name][eq]=acme", "names=acme", "query=acme", "$filter=acme", "tenant=&tenant=acme"} {
 		if r := b.call("GET", "/usage?"+query, ""); r.status != 422 {
 			t.Errorf("%s: %d %s", query, r.status, r.text)
 		}
@@ -431,6 +431,7 @@ func TestBillOfOneIsNotThatOfAll(t *testing.T) {
 		t.Errorf("list: %d %s", r.status, r.text)
 	}
 	contains(t, b.must(t, "GET", "/usage?month=2026-12", "").text, `is ignored`)
+	contains(t, b.must(t, "GET", "/usage?tenant=", "").text, `the bill has all tenants`)
 	b.mustRun(t, "tenants", "add", "acme")
 	contains(t, b.must(t, "POST", "/tenants/acme/state?state=active&message=Overdue", "").text, "get no message")
 	b.mustRun(t, "tenants", "state", "acme", "suspended", "--message", "Invoice 18")
