@@ -11,7 +11,8 @@ import (
 )
 
 // The value of an order for a member's host name ends with "@" and the one address that the name has had last. See
-// balancer.AddressID. One from 0.3.0 gets it as soon as the name has only one.
+// balancer.AddressID. One from 0.3.0 gets it as soon as the name has only one. An order for an address ends like that
+// if it was given for the name.
 
 // MemberValue returns both parts of the value of a record of Drains or Weights.
 func MemberValue(r store.Record) (value, address string) {
@@ -41,6 +42,8 @@ func (e *Env) recordsFor(m *balancer.Member, t *store.Table, r store.Record) []s
 		return []store.Record{r, {Key: own, Ended: true}}
 	case r.Key != own:
 		r.Value, r.Number = r.Value+"@"+m.Host, t.Get(own).Number+1 // it may have to replace that record
+	case r.Key != name && !old.IsOn() && wasForName(t.Get(own)): // a peer that is cut off can give it back to the name
+		return []store.Record{r, {Key: name, Ended: true}}
 	case r.Key != name && old.IsOn(): // the others keep what counts for them
 		list := []store.Record{r, {Key: name, Ended: true}}
 		value, at := MemberValue(old)
@@ -55,12 +58,31 @@ func (e *Env) recordsFor(m *balancer.Member, t *store.Table, r store.Record) []s
 	return []store.Record{r}
 }
 
+// wasForName reports whether the record of an address is an order that was given for its host name.
+func wasForName(r store.Record) bool {
+	_, at := MemberValue(r)
+	return r.IsOn() && at != ""
+}
+
+// moveOrder gives an order another key.
+func moveOrder(t *store.Table, r store.Record, key string) {
+	r.Step++
+	end := store.Record{Key: r.Key, Version: r.Version, Ended: true, By: r.By}
+	if there := t.Get(key); there.Ended && there.Number >= r.Number { // that end was not for this order, which is still on
+		r.Version = there.Version
+		r.Step++
+	}
+	r.Key = key
+	t.Take(store.Here, r, end)
+}
+
 func hasAddress(all []*balancer.Upstream, address string) bool {
 	return slices.ContainsFunc(all, func(u *balancer.Upstream) bool { return u.Member().Host == address })
 }
 
 // followAddresses returns the Tidy of Drains or Weights. An order for a host name moves with its only address, as a container
-// gets another one with its restart. If the name gets more, the order becomes one for its address alone.
+// gets another one with its restart. If the name gets more, the order is one for its address alone,
+// until that is the only one again.
 func followAddresses(kind string) func(context.Context, *Env) {
 	var seen map[string]string // only a change counts, or two load balancers that see different addresses would take turns for ever
 	return func(_ context.Context, e *Env) {
@@ -70,27 +92,23 @@ func followAddresses(kind string) func(context.Context, *Env) {
 			if m.DNSName == "" {
 				continue
 			}
-			ofName, _ := m.IDs()
-			old := t.Get(m.Domain + "/" + ofName)
-			if !old.IsOn() || old.Value == ByScaler {
-				continue
-			}
-			value, at := MemberValue(old)
-			next := old
-			next.Step++
-			if m.ID == ofName {
-				if now[old.Key] = m.Host; at == "" || at != m.Host && seen[old.Key] != m.Host {
-					next.Value = value + "@" + m.Host
-					t.Follow(old.Key, old, next)
+			ofName, ofAddress := m.IDs()
+			name, own := m.Domain+"/"+ofName, m.Domain+"/"+ofAddress
+			old := t.Get(name)
+			switch value, at := MemberValue(old); {
+			case !old.IsOn() && m.ID == ofName && wasForName(t.Get(own)):
+				if now[name] = m.Host; seen[name] != m.Host {
+					moveOrder(t, t.Get(own), name)
 				}
-			} else if at == m.Host {
-				end := store.Record{Key: old.Key, Version: next.Version, Ended: true, By: old.By}
-				next.Key, next.Value = balancer.AddressID(old.Key, at), value
-				if own := t.Get(next.Key); own.Ended && own.Number >= old.Number { // that end was not for this order, which is still on
-					next.Version = own.Version
-					next.Step++
+			case !old.IsOn() || old.Value == ByScaler:
+			case m.ID == ofName:
+				if now[name] = m.Host; at == "" || at != m.Host && seen[name] != m.Host {
+					next := old
+					next.Step, next.Value = old.Step+1, value+"@"+m.Host
+					t.Follow(name, old, next)
 				}
-				t.Take(store.Here, next, end)
+			case at == m.Host:
+				moveOrder(t, old, own)
 			}
 		}
 		seen = now

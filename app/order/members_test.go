@@ -135,6 +135,35 @@ func TestOrdersForHostName(t *testing.T) {
 	f(b+" draining 1, "+c+" up 1", 1)
 	order("undrain", "web:80@"+b, "")
 
+	resolve(a)
+	order("drain", "web:80", "")
+	order("weight", "web:80", "5")
+	resolve(a, b)
+	f(a+" draining 5, "+b+" up 1", 2)
+	ofAddress := e.Table(Drains).Get("web/web:80@" + a)
+	resolve(a) // the second address was only there for a while
+	f(a+" draining 5", 2)
+	ofName := e.Table(Drains).Get("web/web:80")
+	moveOrder(e.Table(Drains), ofName, ofAddress.Key) // a peer still sees both
+	if f(a+" draining 5", 2); e.Table(Drains).Get(ofName.Key).IsOn() {
+		t.Fatal("two peers take turns with the key")
+	}
+	resolve(a, b)
+	f(a+" draining 5, "+b+" up 1", 2)
+	start()
+	resolve(a)
+	f(a+" draining 5", 2)
+	resolve(c)
+	f(c+" draining 5", 2)
+	resolve(b, c)
+	f(b+" up 1, "+c+" draining 5", 2)
+	ofName = e.Table(Drains).Get(ofName.Key)
+	order("undrain", "web:80@"+c, "")
+	order("weight", "web:80@"+c, "0")
+	ofName.Step, ofName.Ended, ofName.Value = ofName.Step+1, false, "@"+c // a peer that was cut off has seen only that address
+	e.Table(Drains).Take(store.Elsewhere, ofName)
+	f(b+" up 1, "+c+" up 1", 0)
+
 	resolve(a, b)
 	e.Table(Drains).Take(store.Here, store.Record{Key: "web/web:80", Version: store.Version{Number: tick().UnixMilli()}}) // as from 0.3.0
 	f(a+" up 1, "+b+" up 1", 1)
