@@ -68,7 +68,7 @@ type sourceState struct {
 	runs      uint64
 	failures  uint64
 	problem   error     // of the last run
-	hadList   bool      // before its settings changed
+	hadList   bool      // before its settings changed, or in the previous process
 	goodAt    time.Time // when the source last found something; zero: not yet
 }
 
@@ -102,6 +102,7 @@ func (m *Membership) Configure(dns DNSConfig, sources []Source) {
 			}
 		} else if l, ok := m.inherited[s.name]; ok {
 			s.found, s.inherited = Found{Members: l.Members, Announced: l.Announced, Peers: l.Peers, Zone: l.Zone}, true
+			s.hadList = l.IsListed
 		}
 		s.recheck()
 		next = append(next, s)
@@ -302,6 +303,7 @@ type MemberList struct {
 	Zone    string
 
 	Announced []announce.Node // see Found
+	IsListed  bool            // the source has returned it, so an empty one counts too
 }
 
 // CurrentLists returns the lists of all sources, by their names.
@@ -310,7 +312,7 @@ func (m *Membership) CurrentLists() map[string]MemberList {
 	defer m.mu.Unlock()
 	lists := map[string]MemberList{}
 	for _, s := range m.sources[1:] {
-		lists[s.name] = MemberList{s.found.Members, s.found.Peers, s.found.Zone, s.found.Announced}
+		lists[s.name] = MemberList{s.found.Members, s.found.Peers, s.found.Zone, s.found.Announced, s.hadList || !s.goodAt.IsZero()}
 	}
 	return lists
 }

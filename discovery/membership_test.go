@@ -318,6 +318,23 @@ func TestInheritedListIsSaved(t *testing.T) {
 	}
 }
 
+func TestInheritedEmptyListCounts(t *testing.T) {
+	dir := t.TempDir()
+	text, _ := json.Marshal(map[string]savedList{"exec a": {time.Now(), []balancer.Member{{ID: "old", Domain: "d1", Host: "10.0.0.1", HTTP: 80}}}})
+	os.WriteFile(filepath.Join(dir, listsFile), text, 0o600)
+	var lists map[string]MemberList
+	for _, found := range []Found{{}, {Err: os.ErrDeadlineExceeded}, {Err: os.ErrDeadlineExceeded}} {
+		m := NewMembership(discoverytest.Router(t), DNSConfig{}, zerolog.Nop())
+		m.StateDir = dir
+		m.Inherit(lists)
+		m.Configure(DNSConfig{}, []Source{idleSource("exec a")})
+		if m.receive(m.sources[1], found); len(m.Members()) > 0 {
+			t.Fatalf("members %v", m.Members())
+		}
+		lists = m.CurrentLists()
+	}
+}
+
 func TestChangedSourceGetsNoOlderList(t *testing.T) {
 	m := NewMembership(discoverytest.Router(t), DNSConfig{}, zerolog.Nop())
 	m.StateDir = t.TempDir()
