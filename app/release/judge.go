@@ -249,8 +249,21 @@ func (j *judge) look(now time.Time) (Verdict, string) {
 		return Unclear, "some tenants are much worse since they have the new version"
 	case served < requestsMin:
 		return Unknown, fmt.Sprintf("%s has served %d of the %d requests that a comparison needs", j.to, served, requestsMin)
+	case j.failsMostly():
+		return Unclear, fmt.Sprintf("most requests to %s fail, as they did before", j.to)
 	}
 	return Good, "no worse than before"
+}
+
+// failsMostly reports whether most of the last requests to the new version have failed. If the old one was dead, that looks usual.
+func (j *judge) failsMostly() bool {
+	var all tally
+	for w := 0; w < windows && all.n == 0; w++ {
+		for _, u := range j.new.units {
+			all.add(u.tally(w, failed))
+		}
+	}
+	return all.bad > all.n/2
 }
 
 func (j *judge) proofFor(s signal, now time.Time) float64 {

@@ -274,3 +274,17 @@ func TestFailuresBesideOtherStatus(t *testing.T) {
 	f("tenant_read_only", meter.OrderedAs4xx, 423)
 	f("tenant_suspended", meter.OrderedAs5xx, 503)
 }
+
+// TestDeadOldVersionIsNoMeasure: after a restart, its errors are all that is known of the time before.
+func TestDeadOldVersionIsNoMeasure(t *testing.T) {
+	for class, want := range map[int]Verdict{meter.Status5xx: Unclear, meter.Status2xx: Good} {
+		j, start := newJudge("old", "new", 0), time.Unix(1e9, 0)
+		j.beginStage(start, map[string][]meter.Figures{"acme": {{Counts: meter.Counts{meter.Status5xx: 1000}}}})
+		served := &meter.Figures{}
+		served.Counts[class] = 1000
+		j.add(start.Add(time.Second), map[meter.Key]*meter.Figures{{Tenant: "acme", Domain: "new"}: served})
+		if verdict, reason := j.decide(start.Add(time.Minute)); verdict != want {
+			t.Errorf("%v (%s), want %v", verdict, reason, want)
+		}
+	}
+}

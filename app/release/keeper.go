@@ -58,6 +58,8 @@ type Record struct {
 	Rank int64 `json:"rank,omitempty"`
 	// Knows has the beginnings of the last releases that were known at its start, in Unix milliseconds. 0: none was finished.
 	Knows []int64 `json:"knows,omitempty"`
+	// Unused has the sub-domains of the old domain that had no member at the start, while others had one.
+	Unused []string `json:"unused_sub_domains,omitempty"`
 
 	stored    store.Record // that it was read from
 	resultsOf int64        // see lastFinish.ResultsOf; 0: Replaced is its own

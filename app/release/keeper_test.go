@@ -497,16 +497,18 @@ func TestNoWayBackToDeadDomain(t *testing.T) {
 		t.Helper()
 		k, ctx := newKeeper(t, t.TempDir()), t.Context()
 		k.useClusters(clusters)
+		stop := func(down string) {
+			_, members := withClusters(clusters)
+			k.Router.SetMembers(slices.DeleteFunc(members, func(m balancer.Member) bool { return strings.Contains(down, m.ID) }))
+		}
+		stop(downAtFirst)
 		if _, _, err := k.Start(ctx, Order{Service: "shop", To: "green", Steps: []float64{100}, Every: time.Minute}); err != nil {
 			t.Fatal(err)
 		}
 		r, _ := k.record("shop")
 		w := &watch{judge: newJudge(r.From, r.To, warmUpMax), figures: k.Usage.Watch(meter.Query{})}
-		for _, down := range []string{downAtFirst, downLater} {
-			_, members := withClusters(clusters)
-			k.Router.SetMembers(slices.DeleteFunc(members, func(m balancer.Member) bool { return strings.Contains(down, m.ID) }))
-			k.lookAt(ctx, w, r)
-		}
+		stop(downLater) // the watch is new, as after a restart
+		k.lookAt(ctx, w, r)
 		p := k.act(ctx, w, r, Progress{Verdict: Worse})
 		if now, _ := k.record("shop"); now.State != want || strings.Contains(p.Detail, "member of blue") != (want == balancer.Running) {
 			t.Errorf("without %q, then %q: %s (%s), want %s", downAtFirst, downLater, now.State, p.Detail, want)
@@ -520,6 +522,7 @@ func TestNoWayBackToDeadDomain(t *testing.T) {
 	f("", "blue/worker", balancer.Running)
 	f("blue/mgt", "blue/mgt blue/worker", balancer.Running)
 	f("blue/mgt blue/worker", "blue/mgt blue/worker", balancer.Running)
+	f("", "blue/worker green/worker", balancer.Running) // somebody repairs the new version
 	f("blue/worker", "", balancer.Aborted)
 	f("blue/mgt", "blue/mgt", balancer.Aborted)
 	f("", "blue/mgt green/worker", balancer.Aborted)

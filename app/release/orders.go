@@ -106,6 +106,9 @@ func (k *Keeper) planStart(o Order) (r Record, notes []string, err error) {
 	}
 	r.SharedWith = slices.DeleteFunc(k.servicesOf(&r), func(service string) bool { return service == r.Service })
 	r.Knows = k.knownOf(&r)
+	if down, hasOthers := k.downInOld(&r); hasOthers {
+		r.Unused = down
+	}
 	for _, service := range k.servicesOf(&r) {
 		lost, err := k.Router.Table().CheckProtection(service, r.From, r.To, o.Force)
 		if err = cmp.Or(k.requireNoRelease(service), err); err != nil {
@@ -297,6 +300,22 @@ func (k *Keeper) lostClusters(r *Record) (lost []*balancer.Cluster) {
 func (k *Keeper) lostByGoingBack(r Record) []*balancer.Cluster {
 	r.From, r.To = r.To, r.From
 	return k.lostClusters(&r)
+}
+
+// downInOld returns the sub-domains of the old domain that cannot serve, and whether others can.
+func (k *Keeper) downInOld(r *Record) (down []string, hasOthers bool) {
+	hosts, _ := k.hostsOf(r)
+	for _, h := range hosts {
+		from := h.ClusterIn(r.From)
+		for _, c := range append(k.Router.Table().ClustersByRule(h, from, nil), from) {
+			if k.canServe(c, time.Now().UnixNano()) {
+				hasOthers = true
+			} else if !slices.Contains(down, c.Config.Key.SubDomain) {
+				down = append(down, c.Config.Key.SubDomain)
+			}
+		}
+	}
+	return down, hasOthers
 }
 
 // canServe reports whether a cluster has a member, or can start one.

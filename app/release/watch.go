@@ -38,8 +38,6 @@ type watch struct {
 	lookedAt     time.Time
 	lackingSince time.Time // since when the new domain has no member; zero: it has one
 	incompleteAt time.Time // when the figures have last lacked a peer that is alive
-
-	wasUp map[balancer.ClusterID]bool // the clusters of the old domain that could serve at a look
 }
 
 // look looks at all releases once.
@@ -105,7 +103,6 @@ func (k *Keeper) lookAt(ctx context.Context, w *watch, r Record) Progress {
 		w.stage, w.shares = stage, k.shares(ctx, &r)
 		j.beginStage(time.Now(), k.history(ctx, &r))
 	}
-	k.noteOldClusters(w, &r)
 	now := time.Now()
 	w.lookedAt = now
 	p := Progress{Number: r.Number, Stage: len(r.Stages), Time: now.UTC(), Shares: w.shares, Old: j.old.side(), New: j.new.side(), WorseTenants: j.worseTenants()}
@@ -129,26 +126,15 @@ func (k *Keeper) lookAt(ctx context.Context, w *watch, r Record) Progress {
 	return p
 }
 
-// deadWayBack returns a cluster of the old domain that was stopped too early; nil: there is none, or the new domain lacks one too.
-// One that was never up beside others is probably not in use.
-func (k *Keeper) deadWayBack(w *watch, r Record) *balancer.Cluster {
-	for _, c := range k.lostByGoingBack(r) {
-		if (len(w.wasUp) == 0 || w.wasUp[c.Config.Key]) && len(k.lostClusters(&r)) == 0 {
-			return c
+// deadWayBack returns a sub-domain of the old domain that was stopped too early; empty: there is none, or only the old domain can serve another one.
+func (k *Keeper) deadWayBack(r *Record) string {
+	down, _ := k.downInOld(r)
+	for _, sub := range down {
+		if !slices.Contains(r.Unused, sub) && len(k.lostClusters(r)) == 0 {
+			return sub
 		}
 	}
-	return nil
-}
-
-func (k *Keeper) noteOldClusters(w *watch, r *Record) {
-	if w.wasUp == nil {
-		w.wasUp = map[balancer.ClusterID]bool{}
-	}
-	for _, c := range k.Router.Table().Clusters() {
-		if c.Config.Key.Domain == r.From && k.canServe(c, time.Now().UnixNano()) {
-			w.wasUp[c.Config.Key] = true
-		}
-	}
+	return ""
 }
 
 // act takes the next step of a release, or takes it back, if it is time for this.
@@ -161,8 +147,8 @@ func (k *Keeper) act(ctx context.Context, w *watch, r Record, p Progress) Progre
 	var err error
 	switch {
 	case p.Verdict == Worse:
-		if c := k.deadWayBack(w, r); c != nil {
-			p.Detail += fmt.Sprintf("; Jetway goes back when a member of %s is up", c.Config.Key)
+		if sub := k.deadWayBack(&r); sub != "" {
+			p.Detail += fmt.Sprintf("; Jetway goes back when a member of %s is up", balancer.ClusterID{Domain: r.From, SubDomain: sub})
 			return p
 		}
 		r.State, r.Reason = balancer.Aborted, p.Detail
