@@ -42,6 +42,15 @@ func (t *Table) TenantsAt(host, path string) (names []string, isServed bool) {
 	return h.identify.AllNames(&req), h.takesOwnHosts()
 }
 
+// RulesAt returns those that find the tenant at a host, which can have a path; nil: no service is there.
+func (t *Table) RulesAt(target string) *tenant.Identifier {
+	host, path, _ := strings.Cut(target, "/")
+	if h := t.host([]byte(host), []byte(strings.TrimSuffix("/"+path, "/")+"/")); h != nil {
+		return h.identify
+	}
+	return nil
+}
+
 // TenantsAtAnyName returns the tenants that a host names where a pattern "*" takes it: of the configuration, with or without a
 // path, or of an added route.
 func (t *Table) TenantsAtAnyName(host string) (names []string) {
@@ -126,11 +135,14 @@ func (h *Host) findsOther(host, path, name string) bool {
 	return len(names) > 0 && names[0] != name
 }
 
+// UsualName stands for a tenant of which the configuration knows nothing.
+const UsualName = "x0-another-name"
+
 // TakenAddress returns an address that a tenant with this name would have like all others, but that the configuration or a
 // route uses for something else, such as www.example.com beside *.example.com, or for another tenant; empty: there is none.
 // An address is meant for the tenant if the configuration lists its name, or if the service has rules of its own that find it there.
 func (t *Table) TakenAddress(name string) string {
-	const other = "x0-another-name"
+	const other = UsualName
 	if t.ListsName(name) != "" {
 		return ""
 	}
@@ -157,6 +169,7 @@ func (t *Table) TakenAddress(name string) string {
 			compare(hosts[i], h.Folder(), usualHosts[i], h.Folder())
 		}
 		host, _, _ := strings.Cut(h.Pattern, "/")
+		paths, usualPaths = append(paths, h.identify.PathsAnywhere(name)...), append(usualPaths, h.identify.PathsAnywhere(other)...)
 		for i := range paths {
 			compare(host, paths[i], host, usualPaths[i])
 		}
@@ -165,6 +178,34 @@ func (t *Table) TakenAddress(name string) string {
 		return ""
 	}
 	return slices.Min(taken)
+}
+
+// AddressLostBy returns a host pattern that is meant for a tenant by its name, if a new name does not get to that service; empty: there is none.
+func (t *Table) AddressLostBy(name, newName string) string {
+	var lost []string
+	reached, hasUsualAddress := map[string]bool{}, false
+	for _, h := range t.hosts {
+		reached[h.Service] = reached[h.Service] || t.isAddressOf(h, newName)
+		hasUsualAddress = hasUsualAddress || t.isAddressOf(h, UsualName)
+	}
+	for _, h := range t.hosts {
+		isMeant := !hasUsualAddress || h.identify != t.tenants.Identifier("") // else it has a taken name, see TakenAddress
+		if !reached[h.Service] && isMeant && t.isAddressOf(h, name) {
+			lost = append(lost, h.Pattern)
+		}
+	}
+	if len(lost) == 0 {
+		return ""
+	}
+	return slices.Min(lost)
+}
+
+// isAddressOf reports whether a host or path with the name of a tenant leads to a pattern.
+func (t *Table) isAddressOf(h *Host, name string) bool {
+	hosts, paths := h.identify.Addresses(name)
+	own, _, _ := strings.Cut(h.Pattern, "/")
+	return h.clusters[0].Config.HasDomain() && (slices.ContainsFunc(hosts, func(host string) bool { return t.host([]byte(host), []byte(h.Folder()+"/")) == h }) ||
+		slices.ContainsFunc(append(paths, h.identify.PathsAnywhere(name)...), func(path string) bool { return t.host([]byte(own), []byte(path+"/")) == h }))
 }
 
 // DeepHostsOf returns the hosts of a tenant whose name has a dot, sorted, if they are all below the first label of a wildcard

@@ -204,6 +204,16 @@ func (id *Identifier) Addresses(name string) (hosts, paths []string) {
 	return hosts, paths
 }
 
+// PathsAnywhere returns the shortest paths by which the rules with "**" name a tenant. Addresses lacks them.
+func (id *Identifier) PathsAnywhere(name string) (paths []string) {
+	for i := range id.rules {
+		if r := &id.rules[i]; r.anywhere {
+			paths = append(paths, string(r.fixedPath)+name)
+		}
+	}
+	return paths
+}
+
 // Find finds the name of the tenant and stores it in f, decoded and in lower
 // case. An invalid or ambiguous name is stored as empty. It reports whether any
 // rule found a name.

@@ -35,9 +35,9 @@ services: {shared: {hosts: [app.test, "*.app.test"], members: [10.0.0.9:80]}, ot
 func TestAddressOfEarlierRule(t *testing.T) {
 	t.Parallel()
 	const admin, plain = `{host: "{tenant}.mgt.app.test"}`, `{host: "{tenant}.app.test"}`
-	f := func(rules, name, taken, target string) {
+	f := func(rules, name, taken, target string, isWarned bool) {
 		t.Helper()
-		_, table, err := loadPlaces(t, `tenants: {identify: [`+rules+`], directory: {file: t.csv}}
+		c, table, err := loadPlaces(t, `tenants: {identify: [`+rules+`], directory: {file: t.csv}}
 services: {shared: {hosts: ["*.app.test"], members: [10.0.0.9:80]}}`, "t.csv", "acme,1\n")
 		if err != nil {
 			t.Fatal(err)
@@ -45,8 +45,33 @@ services: {shared: {hosts: ["*.app.test"], members: [10.0.0.9:80]}}`, "t.csv", "
 		equal(t, "taken address", table.TakenAddress(name), taken)
 		got, _ := table.OnlyTarget(name)
 		equal(t, "only target", got, target)
+		equal(t, "warned", strings.Contains(fmt.Sprint(c.Warnings), "never counts"), isWarned)
 	}
-	f(admin+","+plain, "acme.mgt", "acme.mgt.app.test", "acme.mgt.mgt.app.test")
-	f(admin+","+plain, "oak", "", "")
-	f(plain+","+admin, "oak", "", "oak.app.test") // the second rule counts for nobody
+	f(admin+","+plain, "acme.mgt", "acme.mgt.app.test", "acme.mgt.mgt.app.test", false)
+	f(admin+","+plain, "oak", "", "", false)
+	f(plain+","+admin, "oak", "", "oak.app.test", true)
+	f(`{path: "/{tenant}/"}, {path: "**/t/{tenant}/"}`, "oak", "", "", true)
+	f(`{path: "/t/{tenant}/"}, {path: "**/t/{tenant}/"}, {query: t}, `+plain, "oak", "", "oak.app.test", false)
+}
+
+func TestAddressesWithTheName(t *testing.T) {
+	t.Parallel()
+	const byHost, byPath = `[{host: "{tenant}.app.test"}]`, `[{path: "**/t/{tenant}/"}]`
+	f := func(rules, hosts, other, taken, lost string) {
+		t.Helper()
+		_, table, err := loadPlaces(t, `tenants: {identify: `+rules+`, directory: {file: t.csv}}
+services: {shared: {hosts: [`+hosts+`], members: [10.0.0.9:80]}, other: {members: [10.0.0.2:80], `+other+"}}\n", "t.csv", "acme,1\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		equal(t, "taken address", table.TakenAddress("big"), taken)
+		equal(t, "lost by a rename", table.AddressLostBy("big", "small"), lost)
+	}
+	f(byHost, `"*.app.test"`, "hosts: [big.app.test], identify: "+byHost, "", "big.app.test")
+	f(byHost, `"*.app.test"`, "hosts: [big.app.test, small.app.test], identify: "+byHost, "", "")
+	f(byHost, `"*.app.test"`, "hosts: [big.app.test]", "big.app.test", "") // a rename is the way out
+	f(byHost, "big.app.test", "hosts: [other.test]", "", "big.app.test")
+	f(byHost, "big.app.test, small.app.test", "hosts: [other.test]", "", "")
+	f(byPath, "app.test", "hosts: [app.test/t/big], identify: []", "app.test/t/big", "")
+	f(byPath, "app.test", "hosts: [app.test/t/big], identify: "+byPath, "", "app.test/t/big")
 }

@@ -61,6 +61,9 @@ func (d *decoder) checkRules(rules []tenant.Rule, c *Config) {
 		if _, err := tenant.NewIdentifier([]tenant.Rule{r}); err != nil {
 			d.problem(at.Content[1], err.Error(), "") // the error already says what was expected
 		}
+		if address, name := takenByEarlierRule(rules[:i+1]); address != "" {
+			d.warn(at.Content[1], fmt.Sprintf("this rule never counts, because an earlier one finds the tenant %s in %s", quote(name), address), "the longer pattern first")
+		}
 		if r.Header != "" {
 			c.Proxy.TenantHeaders.FromTrustedProxies = append(c.Proxy.TenantHeaders.FromTrustedProxies, r.Header)
 		}
@@ -69,6 +72,25 @@ func (d *decoder) checkRules(rules []tenant.Rule, c *Config) {
 				"a rule for the host, path or query if clients connect to Jetway; if there is such a proxy, only its own addresses in loadbalancer.trusted_proxies")
 		}
 	}
+}
+
+// takenByEarlierRule returns an address of the last rule in which an earlier one finds another name, and that name.
+func takenByEarlierRule(rules []tenant.Rule) (address, name string) {
+	const example = "example-tenant"
+	if len(rules) > identifyRulesMax {
+		return "", ""
+	}
+	all, err := tenant.NewIdentifier(rules)
+	if err != nil {
+		return "", ""
+	}
+	last, _ := tenant.NewIdentifier(rules[len(rules)-1:])
+	hosts, paths := last.Addresses(example)
+	host, path := strings.Join(hosts, ""), strings.Join(append(paths, last.PathsAnywhere(example)...), "")
+	if names := all.AllNames(&tenant.Request{Host: []byte(host), Path: []byte(path + "/")}); len(names) > 0 && names[0] != example {
+		return host + path, names[0]
+	}
+	return "", ""
 }
 
 // warnOfTrustedClients warns if trusted_proxies has a part of the Internet that no proxy has to itself.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"jetway/app/webhook"
+	"jetway/balancer"
 	"jetway/internal/problem"
 	"jetway/internal/store"
 	"jetway/internal/value"
@@ -284,8 +285,15 @@ func createTenant(c *Call, in *struct {
 		c.noteOrderedPlaces(new(c.Router.Table().Tenants().Peek(name)))
 	}
 	v := in.result(c, t)
+	c.noteListedPlan(name, v.Plan)
 	c.Audit().Str("tenant", name).Int64("tenant_id", int64(t.ID)).Interface("tenant_now", v.TenantRow).Msg("operator created a tenant")
 	return v, nil
+}
+
+func (c *Call) noteListedPlan(name, given string) {
+	if listing := c.Router.Table().Tenants().PlanName(name, 0); listing != "" && listing != given {
+		c.Note("the plan " + listing + " stays in effect, because the configuration lists the tenant there")
+	}
 }
 
 // noteNoRange warns of a new tenant whose ID is in no range of a service that has no other place for it. IDs leap after a restore.
@@ -345,6 +353,11 @@ func changeTenant(c *Call, in *struct {
 		if where := c.Router.Table().ListsName(before.Name); where != "" && t.Name != before.Name {
 			return conflict(&FieldError{"name", fmt.Errorf("the configuration lists %s by name in %s, so it would lose that; give it that by its own plan or domain, and remove the name", before.Name, where)})
 		}
+		if t.Name != before.Name {
+			if address := c.Router.Table().AddressLostBy(before.Name, t.Name); address != "" {
+				return conflict(&FieldError{"name", fmt.Errorf("the configuration has the host %s for %s, so it would lose that service; first add such a host for %s", address, before.Name, t.Name)})
+			}
+		}
 		if err := cmp.Or(c.checkGuardsFollow(before.Name, t.Name), in.apply(c, t)); err != nil {
 			return err
 		}
@@ -376,8 +389,8 @@ func changeTenant(c *Call, in *struct {
 	if in.Active != nil && *in.Active && in.State == nil || in.State != nil && *in.State == tenant.Active {
 		c.Note(v.Obstacles(v.Name)...)
 	}
-	if listing := table.Tenants().PlanName(v.Name, 0); in.Plan != nil && listing != "" && listing != v.Plan {
-		c.Note("the plan " + listing + " stays in effect, because the configuration lists the tenant there")
+	if in.Plan != nil {
+		c.noteListedPlan(v.Name, v.Plan)
 	}
 	is := table.Tenants().Peek(v.Name)
 	if c.dryRun {
@@ -469,6 +482,8 @@ func (c *Call) deleteStored(in *aTenant, id tenant.ID) (*DeletedTenant, error) {
 	}
 	if where := c.Router.Table().ListsName(name); where != "" {
 		c.Note(fmt.Sprintf("the configuration still lists the name %s in %s, which counts for any tenant that gets it", name, where))
+	} else if address := c.Router.Table().AddressLostBy(name, balancer.UsualName); address != "" {
+		c.Note(fmt.Sprintf("the configuration still has the host %s, which counts for any tenant that gets the name %s", address, name))
 	}
 	c.auditDeletion(name, int64(t.ID))
 	return &DeletedTenant{Tenant: name, ID: int64(t.ID)}, nil

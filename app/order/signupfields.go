@@ -251,7 +251,7 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	case len(owners) > 0 && !hasHost(t, own.Host):
 		return "", fmt.Errorf("%s is the address of the tenant name %s, so it is no own host", own.Host, owners[0])
 	case !isServed:
-		return "", targetError{fmt.Errorf("no service takes own hosts at the target %s", own.Target)}
+		return "", targetError{fmt.Errorf("no service takes own hosts at the target %s; expected the host of a service without allow_from or listeners", own.Target)}
 	case len(named) > 0:
 		return "", targetError{fmt.Errorf("the target %s is of tenant %s; in a rename, leave it out, and it follows", own.Target+own.Path, named[0])}
 	}
@@ -269,13 +269,14 @@ type targetError struct{ error }
 
 // withNameMark replaces the name of a tenant in a target, wherever a rule of tenants.identify finds it.
 func (e *Env) withNameMark(target, name string) string {
-	const other = "x0-another-name"
+	const other = balancer.UsualName
 	var marked strings.Builder
+	rules := e.Router.Table().RulesAt(target) // if its pattern has the name, no service is at the address of another
 	for i, tries := 0, 0; i < len(target); i++ {
 		if rest := target[i:]; (i == 0 || target[i-1] == '.' || target[i-1] == '/') && len(rest) >= len(name) && strings.EqualFold(rest[:len(name)], name) && tries < 8 {
 			tries++
 			host, path, _ := strings.Cut(target[:i]+other+rest[len(name):], "/")
-			if named, _ := e.Router.Table().TenantsAt(host, "/"+path); slices.Contains(named, other) {
+			if rules != nil && slices.Contains(rules.AllNames(&tenant.Request{Host: []byte(host), Path: []byte("/" + path + "/")}), other) {
 				marked.WriteString(stored.NameMark)
 				i += len(name) - 1
 				continue

@@ -41,6 +41,7 @@ func TestHostFollowsRenameAfterImport(t *testing.T) {
 	}
 	f("bolt.a.test", "*.a.test", "other.test")
 	f("bolt.a.test", "other.test", "*.a.test")
+	f("bolt.a.test", "acme.a.test")
 }
 
 // TestPlaceThatAReleaseHasReplaced: after going back, the domain of the new version stays replaced for as long as it exists.
