@@ -69,6 +69,13 @@ groups:
         annotations:
           summary: "Member {{ $labels.member }} of {{ $labels.domain }} gets no requests"
           description: "jetway members shows its state and the reason."
+      - alert: JetwayMemberSourceDown
+        expr: jetway_member_source_up == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.source }} returns no list of members, so the last one stays in use"
+          description: "jetway status has the reason."
       - alert: JetwaySlow
         expr: |
           histogram_quantile(0.99, sum by (instance, domain, le) (rate(jetway_request_duration_seconds_bucket[5m]))) > 5
