@@ -79,7 +79,7 @@ type ListenerConfig struct {
 	// a TCP proxy in front of Jetway has ended TLS, so all clients of this listener count as clients with HTTPS
 	TLSInFront bool `key:"tls_in_front"`
 	// every connection begins with a PROXY protocol header, version 1 or 2, with the client's address; version 2 can also
-	// say that the client uses TLS
+	// say that the client uses TLS. `trusted_proxies` then applies to that address, and not to the sender. Without this key, such a header gets 400
 	ProxyProtocol bool `key:"proxy_protocol"`
 	// clients that may use HTTP/2: `tls`: those with TLS; `always`: also those without TLS that begin with HTTP/2, such as
 	// gRPC clients; `never`: none. Members get their header names in lower case
@@ -127,7 +127,7 @@ type TLSConfig struct {
 // Timeouts limit every wait. 0 means no limit, unless package config sets a
 // default.
 type Timeouts struct {
-	// to receive the request headers, from their first byte
+	// to receive the request headers, from their first byte; a new connection must begin them within that time too
 	Header time.Duration `key:"header" default:"10s" min:"1ms"`
 	// per second; slowest allowed rate of a request body while connections are short, see
 	// [security](security.md#slow-uploads); 0B: no limit

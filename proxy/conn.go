@@ -266,6 +266,7 @@ func (c *clientConn) setUp() bool {
 		var err error
 		if ahead, err = c.readProxyHeader(); err != nil {
 			s.stats.handshakeErrors.Add(1)
+			c.logBadProxyHeader(st, err)
 			return false
 		}
 	}

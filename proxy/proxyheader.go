@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"io"
 	"net"
 	"net/netip"
@@ -38,6 +39,16 @@ func (c *clientConn) readProxyHeader() (ahead []byte, err error) {
 	ahead = make([]byte, r.Buffered())
 	_, err = io.ReadFull(r, ahead)
 	return ahead, err
+}
+
+// logBadProxyHeader says why a connection ends without a word, unless it has sent nothing, as a check of the port does.
+func (c *clientConn) logBadProxyHeader(st *listenerState, err error) {
+	if _, isOfSocket := errors.AsType[net.Error](err); isOfSocket || errors.Is(err, io.EOF) {
+		return
+	}
+	if e := c.server.proxyHeaderLogs.warn(&c.server.log); e != nil {
+		e.Str("listener", st.Name).Str("client", c.addr.String()).Str("error", escapeLine([]byte(err.Error()))).Msg("closed a connection without a valid header, which proxy_protocol requires")
+	}
 }
 
 // saysTLS reports whether a version 2 header says that the client uses TLS (PROXY protocol, 2.2.6).

@@ -89,6 +89,7 @@ type Server struct {
 	onSiteCall          func(net.Conn) // see OnSiteCall; nil: none
 	queues              requestQueues
 	failureLogsPerFault [faultCount]failureLogLimiter
+	proxyHeaderLogs     failureLogLimiter
 	refusedCertLogs     [16]failureLogLimiter // by the hash of the certificate, so that one client rarely hides another
 	memory              memoryBudget
 	memoryGroup         *cgroup.Group

@@ -95,6 +95,7 @@ func TestProxyProtocol(t *testing.T) {
 	if got := j.Metric("jetway_tls_handshake_errors_total"); got == "" || got == "0" {
 		t.Error("nothing of that is counted")
 	}
+	harness.Eventually(t, "the log has the reason", func() bool { return strings.Contains(j.Log(), "which proxy_protocol requires") })
 }
 
 // TestProxyProtocolSlow: if the PROXY header takes longer than timeouts.header,
