@@ -236,6 +236,7 @@ func (s *Scaler) handleStopResult(c *cluster, id string, err error) {
 			s.keepMemberLocked(c, st, fmt.Sprintf("%d attempts to stop it failed; last error: %s", st.Tries, err), again)
 		} else if st.Tries >= 2*stopTriesMax { // no member of it is visible any more
 			s.removeStopLocked(c, st)
+			s.recordDecisionLocked(c, newResult(decisionStopFailed, "stop failed"), fmt.Sprintf("Jetway gives up after %d attempts, so a machine can go on running", st.Tries), id, zerolog.WarnLevel)
 		}
 	}
 	s.publishStateLocked()

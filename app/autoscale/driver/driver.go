@@ -158,11 +158,12 @@ func (c *Config) IsSet() bool {
 type ExecConfig struct {
 	// program and arguments that start members
 	Start []string `key:"start,required"`
-	// program and arguments that stop one
+	// program and arguments that stop one. It must leave the list of members, or it counts towards the maximum. After three failures other than 75,
+	// Jetway keeps a member until its own restart
 	Stop []string `key:"stop,required"`
-	// program and arguments that list the running members; empty: there is no such command
+	// program and arguments that list the running members; empty: there is no such command. After a start, Jetway gives no order until this has worked
 	List []string `key:"list"`
-	// for one command
+	// for one command; Jetway then kills it, with its children that do not use `setsid`. Its own stop or upgrade kills a start after 3 s, but not those
 	Timeout   time.Duration    `key:"timeout" default:"30s" min:"1ms"`
 	Settings  command.Settings `key:",inline"`
 	ConfigDir string           // see workingDir

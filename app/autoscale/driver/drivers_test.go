@@ -192,6 +192,27 @@ func TestOutputInBackground(t *testing.T) {
 	}
 }
 
+// TestMemberOutlivesItsCommand: Jetway stops while the command still works on other members.
+func TestMemberOutlivesItsCommand(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	exists := func(name string) func() bool {
+		return func() bool { _, err := os.Stat(filepath.Join(dir, name)); return err == nil }
+	}
+	const script = `cd "$0"; (touch begun; while [ -e begun ] && [ ! -e asked ]; do sleep 0.01; done; touch alive) >/dev/null 2>&1 & wait`
+	d := &execDriver{ExecConfig{Start: []string{"/bin/sh", "-c", script, dir}, Timeout: time.Hour}, zerolog.Nop()}
+	ctx, stop := context.WithCancel(t.Context())
+	result := make(chan error, 1)
+	go func() { _, err := d.Start(ctx, startOrder(1, 2)); result <- err }()
+	harness.Eventually(t, "the member runs", exists("begun"))
+	stop()
+	if err := <-result; !errors.Is(err, ErrUnconfirmed) || !strings.Contains(err.Error(), "Jetway stops") {
+		t.Error(err)
+	}
+	os.WriteFile(filepath.Join(dir, "asked"), nil, 0o600)
+	harness.Eventually(t, "it still runs", exists("alive"))
+}
+
 // TestLongList: a list can have as many instances as a cluster. Without its list, a cluster gets no orders.
 func TestLongList(t *testing.T) {
 	t.Parallel()

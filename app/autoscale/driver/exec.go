@@ -75,6 +75,12 @@ func (d *execDriver) run(ctx context.Context, argv []string, o Order) ([]byte, e
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(append(input, '\n')), stdout, stderr
 	cmd.Dir = workingDir(argv[0], d.cfg.ConfigDir)
 	command.SetGroup(cmd)
+	cmd.Cancel = func() error {
+		if o.Action == ActionStart && ctx.Err() == context.Canceled { // Jetway stops, and its members must go on
+			return cmd.Process.Kill()
+		}
+		return command.KillGroup(cmd)
+	}
 	if err := d.cfg.Settings.Apply(cmd, orderEnvironment(&o)...); err != nil {
 		return nil, err
 	}
@@ -102,6 +108,8 @@ func (d *execDriver) orderError(ctx context.Context, name string, err error, std
 	switch {
 	case err == nil:
 		return nil
+	case ctx.Err() == context.Canceled:
+		return fmt.Errorf("command %q was ended, because Jetway stops: %w", name, ErrUnconfirmed)
 	case ctx.Err() != nil:
 		return fmt.Errorf("command %q did not end within %s: %w", name, d.cfg.Timeout, ErrUnconfirmed)
 	case errors.As(err, &exit) && (exit.ExitCode() == exitCodeUnconfirmed || exit.ExitCode() < 0):
