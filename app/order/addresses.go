@@ -64,6 +64,16 @@ func wasForName(r store.Record) bool {
 	return r.IsOn() && at != ""
 }
 
+// isEndedLater reports whether an operator has ended an order under its other key, at a peer that did not know this one.
+func isEndedLater(other, r store.Record) bool {
+	return other.Ended && other.Step == 0 && other.Number > r.Number
+}
+
+// follow gives an order another value; empty: it ends.
+func follow(t *store.Table, r store.Record, value string) {
+	t.Follow(r.Key, r, store.Record{Version: store.Version{Step: r.Step + 1}, Value: value, Ended: value == ""})
+}
+
 // moveOrder gives an order another key.
 func moveOrder(t *store.Table, r store.Record, key string) {
 	r.Step++
@@ -94,18 +104,20 @@ func followAddresses(kind string) func(context.Context, *Env) {
 			}
 			ofName, ofAddress := m.IDs()
 			name, own := m.Domain+"/"+ofName, m.Domain+"/"+ofAddress
-			old := t.Get(name)
+			old, ofOwn := t.Get(name), t.Get(own)
 			switch value, at := MemberValue(old); {
-			case !old.IsOn() && m.ID == ofName && wasForName(t.Get(own)):
+			case wasForName(ofOwn) && isEndedLater(old, ofOwn):
+				follow(t, ofOwn, "")
+			case old.IsOn() && old.Step == 0 && at == m.Host && isEndedLater(ofOwn, old): // after a step, it was given for another address
+				follow(t, old, "")
+			case !old.IsOn() && m.ID == ofName && wasForName(ofOwn):
 				if now[name] = m.Host; seen[name] != m.Host {
-					moveOrder(t, t.Get(own), name)
+					moveOrder(t, ofOwn, name)
 				}
 			case !old.IsOn() || old.Value == ByScaler:
 			case m.ID == ofName:
 				if now[name] = m.Host; at == "" || at != m.Host && seen[name] != m.Host {
-					next := old
-					next.Step, next.Value = old.Step+1, value+"@"+m.Host
-					t.Follow(name, old, next)
+					follow(t, old, value+"@"+m.Host)
 				}
 			case at == m.Host:
 				moveOrder(t, old, own)

@@ -164,6 +164,25 @@ func TestOrdersForHostName(t *testing.T) {
 	e.Table(Drains).Take(store.Elsewhere, ofName)
 	f(b+" up 1, "+c+" up 1", 0)
 
+	afterReturn := func(want string, r store.Record) { // of a peer that was away; r is what it has
+		t.Helper()
+		e.Table(Drains).Take(store.Elsewhere, r)
+		drain.Tidy(t.Context(), e)
+		f(want, 0)
+	}
+	resolve(a)
+	order("drain", "web:80", "")
+	ofName = e.Table(Drains).Get(ofName.Key)
+	order("undrain", "web:80", "")
+	const d, x = "10.0.0.4", "10.0.0.5"
+	resolve(b, d)
+	ofName.Key, ofName.Value, ofName.Step = ofName.Key+"@"+d, "@"+d, 2
+	afterReturn(b+" up 1, "+d+" up 1", ofName)
+	resolve(b, x)
+	missed := store.Record{Key: "web/web:80", Value: "@" + x, Version: store.Version{Number: tick().UnixMilli()}}
+	order("undrain", "web:80@"+x, "")
+	afterReturn(b+" up 1, "+x+" up 1", missed)
+
 	resolve(a, b)
 	e.Table(Drains).Take(store.Here, store.Record{Key: "web/web:80", Version: store.Version{Number: tick().UnixMilli()}}) // as from 0.3.0
 	f(a+" up 1, "+b+" up 1", 1)
