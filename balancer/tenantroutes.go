@@ -180,32 +180,37 @@ func (t *Table) TakenAddress(name string) string {
 	return slices.Min(taken)
 }
 
-// AddressLostBy returns a host pattern that is meant for a tenant by its name, if a new name does not get to that service; empty: there is none.
-func (t *Table) AddressLostBy(name, newName string) string {
-	var lost []string
-	reached, hasUsualAddress := map[string]bool{}, false
+// AddressLostBy returns a host pattern that is meant for a tenant by its name, if the same address with a new name does not
+// get to the same domains; empty: there is none.
+func (t *Table) AddressLostBy(name, newName string) (lost string) {
+	isAlike := func(a, b *Cluster) bool { return a.Config.Key == b.Config.Key }
 	for _, h := range t.hosts {
-		reached[h.Service] = reached[h.Service] || t.isAddressOf(h, newName)
-		hasUsualAddress = hasUsualAddress || t.isAddressOf(h, UsualName)
-	}
-	for _, h := range t.hosts {
-		isMeant := !hasUsualAddress || h.identify != t.tenants.Identifier("") // else it has a taken name, see TakenAddress
-		if !reached[h.Service] && isMeant && t.isAddressOf(h, name) {
-			lost = append(lost, h.Pattern)
+		if !h.clusters[0].Config.HasDomain() {
+			continue
+		}
+		usual, next := t.patternsOf(h, UsualName), t.patternsOf(h, newName)
+		for i, at := range t.patternsOf(h, name) {
+			isMeant := usual[i] == nil || h.identify != t.tenants.Identifier("") // else the name is taken, see TakenAddress
+			isKept := next[i] != nil && next[i].Service == h.Service && slices.EqualFunc(next[i].clusters, h.clusters, isAlike)
+			if at == h && usual[i] != h && isMeant && !isKept && (lost == "" || h.Pattern < lost) {
+				lost = h.Pattern
+			}
 		}
 	}
-	if len(lost) == 0 {
-		return ""
-	}
-	return slices.Min(lost)
+	return lost
 }
 
-// isAddressOf reports whether a host or path with the name of a tenant leads to a pattern.
-func (t *Table) isAddressOf(h *Host, name string) bool {
+// patternsOf returns where each address leads that the rules of a pattern give a tenant; nil: nowhere.
+func (t *Table) patternsOf(h *Host, name string) (list []*Host) {
 	hosts, paths := h.identify.Addresses(name)
-	own, _, _ := strings.Cut(h.Pattern, "/")
-	return h.clusters[0].Config.HasDomain() && (slices.ContainsFunc(hosts, func(host string) bool { return t.host([]byte(host), []byte(h.Folder()+"/")) == h }) ||
-		slices.ContainsFunc(append(paths, h.identify.PathsAnywhere(name)...), func(path string) bool { return t.host([]byte(own), []byte(path+"/")) == h }))
+	for _, host := range hosts {
+		list = append(list, t.host([]byte(host), []byte(h.Folder()+"/")))
+	}
+	host, _, _ := strings.Cut(h.Pattern, "/")
+	for _, path := range append(paths, h.identify.PathsAnywhere(name)...) {
+		list = append(list, t.host([]byte(host), []byte(path+"/")))
+	}
+	return list
 }
 
 // DeepHostsOf returns the hosts of a tenant whose name has a dot, sorted, if they are all below the first label of a wildcard

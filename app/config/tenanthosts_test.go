@@ -51,6 +51,7 @@ services: {shared: {hosts: ["*.app.test"], members: [10.0.0.9:80]}}`, "t.csv", "
 	f(admin+","+plain, "oak", "", "", false)
 	f(plain+","+admin, "oak", "", "oak.app.test", true)
 	f(`{path: "/{tenant}/"}, {path: "**/t/{tenant}/"}`, "oak", "", "", true)
+	f(`{path: "/api/{tenant}/"}, {path: "**/api/v1/{tenant}/"}`, "oak", "", "", false)
 	f(`{path: "/t/{tenant}/"}, {path: "**/t/{tenant}/"}, {query: t}, `+plain, "oak", "", "oak.app.test", false)
 }
 
@@ -71,6 +72,9 @@ services: {shared: {hosts: [`+hosts+`], members: [10.0.0.9:80]}, other: {members
 	f(byHost, `"*.app.test"`, "hosts: [big.app.test, small.app.test], identify: "+byHost, "", "")
 	f(byHost, `"*.app.test"`, "hosts: [big.app.test]", "big.app.test", "") // a rename is the way out
 	f(byHost, "big.app.test", "hosts: [other.test]", "", "big.app.test")
+	f(byHost, "big.app.test", "hosts: [other.test], identify: "+byPath, "", "big.app.test")
+	f(`[{host: "{tenant}.app.test"}, {host: "{tenant}.eu.test"}]`, `"*.app.test", big.eu.test`, "hosts: [other.test]", "", "big.eu.test")
+	f(byHost, "shared.test", `hosts: ["*.app.test"], domains: {own: {hosts: [big.app.test], members: [10.0.0.3:80]}}, identify: `+byHost, "", "big.app.test")
 	f(byHost, "big.app.test, small.app.test", "hosts: [other.test]", "", "")
 	f(byPath, "app.test", "hosts: [app.test/t/big], identify: []", "app.test/t/big", "")
 	f(byPath, "app.test", "hosts: [app.test/t/big], identify: "+byPath, "", "app.test/t/big")

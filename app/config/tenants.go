@@ -86,7 +86,10 @@ func takenByEarlierRule(rules []tenant.Rule) (address, name string) {
 	}
 	last, _ := tenant.NewIdentifier(rules[len(rules)-1:])
 	hosts, paths := last.Addresses(example)
-	host, path := strings.Join(hosts, ""), strings.Join(append(paths, last.PathsAnywhere(example)...), "")
+	host, path := strings.Join(hosts, ""), strings.Join(paths, "")
+	for _, anywhere := range last.PathsAnywhere(example) {
+		path = "/example-folder" + anywhere
+	}
 	if names := all.AllNames(&tenant.Request{Host: []byte(host), Path: []byte(path + "/")}); len(names) > 0 && names[0] != example {
 		return host + path, names[0]
 	}

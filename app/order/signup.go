@@ -355,7 +355,7 @@ func changeTenant(c *Call, in *struct {
 		}
 		if t.Name != before.Name {
 			if address := c.Router.Table().AddressLostBy(before.Name, t.Name); address != "" {
-				return conflict(&FieldError{"name", fmt.Errorf("the configuration has the host %s for %s, so it would lose that service; first add such a host for %s", address, before.Name, t.Name)})
+				return conflict(&FieldError{"name", fmt.Errorf("the configuration has the host %s for %s, so it would lose that; first add such a host for %s beside it", address, before.Name, t.Name)})
 			}
 		}
 		if err := cmp.Or(c.checkGuardsFollow(before.Name, t.Name), in.apply(c, t)); err != nil {
