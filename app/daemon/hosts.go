@@ -139,20 +139,20 @@ func (d hostDirectory) Hosts() iter.Seq[string] {
 	if u.hostCache != nil {
 		return nil
 	}
-	return func(yield func(string) bool) {
-		for h := range u.hostList.All() {
-			if !yield(h.Host) {
-				return
-			}
-		}
-		if u.live == nil {
+	return u.knownHosts
+}
+
+// knownHosts yields the own hosts that need no lookup.
+func (u *tenantDirectory) knownHosts(yield func(string) bool) {
+	for h := range u.hostList.All() {
+		if !yield(h.Host) {
 			return
 		}
-		for host := range u.live.Hosts.All() {
-			if !yield(host) {
-				return
-			}
-		}
+	}
+	if u.hostCache != nil {
+		u.hostCache.Each(func(host []byte, _ tenant.Facts) bool { return yield(string(host)) })
+	} else if u.live != nil {
+		u.live.Hosts.All()(func(host string, _ *tenant.OwnHost) bool { return yield(host) })
 	}
 }
 

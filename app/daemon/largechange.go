@@ -20,7 +20,7 @@ func (c largeChange) Error() string { return string(c) }
 
 // checkLargeChange returns a largeChange if next removes a domain, changes who
 // must be signed, takes many hosts or tenants away from where they are served, loses the value of a variable or a
-// plan that guards or places tenants, renames a tenant that it lists or a field of the directory, or changes tenants by one of tenant.Gaps.
+// plan that guards or places tenants, takes an own host, renames a tenant that it lists or a field of the directory, or changes tenants by one of tenant.Gaps.
 // The file may be half-written: it can be valid although its end is missing.
 func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantDirectory) error {
 	changes := append(diff.DomainChanges(old, next), diff.RenamedFields(old, next)...)
@@ -30,7 +30,7 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 	if d := next.Tenants.Directory; nextTenants.list != nil || d.Store && !nextTenants.hasMovedOn || d.SQL != nil || d.HTTP != nil {
 		changes = append(changes, diff.LostPlans(old, next, oldTenants.list, nextTenants.list)...)
 	}
-	changes = append(changes, diff.RenamedTenants(next, oldTenants.list, nextTenants.list)...)
+	changes = slices.Concat(changes, diff.RenamedTenants(next, oldTenants.list, nextTenants.list), diff.TakenOwnHosts(old, next, nextTenants.knownHosts))
 	if column, first, n := oldTenants.list.LostColumn(nextTenants.list, next.Tenants.Plans); n > 0 {
 		changes = append(changes, fmt.Sprintf("the tenants file has lost its column %q, which restricts %d of %d tenants, such as %q", column, n, oldTenants.list.Len(), first))
 	}
@@ -93,12 +93,13 @@ func checkAppliedVariables(old, next *config.Config) error {
 	return nil
 }
 
-// storedLosses says which domains, plans, quotas and hosts a prepared change takes from the tenants in the store.
-func (t *tenantComponent) storedLosses(c *change) (list []string) {
+// storedLosses says which domains, plans, quotas and hosts a prepared change takes from the tenants in the store, and which own hosts from any.
+func (t *tenantComponent) storedLosses(c *change) []string {
+	ownHosts := diff.TakenOwnHosts(c.old, c.next, c.directory.knownHosts)
 	if c.directory.live == nil {
-		return nil
+		return ownHosts
 	}
-	return append(t.lossesBetween(c.old, c.next, storedUse{}), t.takenHosts(c.old, c.next)...)
+	return slices.Concat(t.lossesBetween(c.old, c.next, storedUse{}), t.takenHosts(c.old, c.next), ownHosts)
 }
 
 // takenHosts says which hosts a change takes from a wildcard, and gives to another service or the admin API, although a stored tenant has their name.

@@ -42,6 +42,7 @@ amounts: [`+amount+`]}, services: {`+service+`: {hosts: ["*.app.test"], domains:
 		if err == nil {
 			acme.SetDomain("private")
 			acme.SetPlan("gold")
+			acme.SetHost("www.acme.test", "acme.app.test")
 			acme.SetSettings("daily_quota.amounts=tokens:8 daily_quota.service=app")
 		}
 		return err
@@ -58,6 +59,16 @@ amounts: [`+amount+`]}, services: {`+service+`: {hosts: ["*.app.test"], domains:
 	write("gold: {}", private+"}}, site: {hosts: [acme.app.test, www.app.test], domains: {site: {}")
 	if got, err := lb.reloader.dryRun(); got != "acme.app.test has the name of a stored tenant, and goes from service app to site" || err != nil {
 		t.Errorf("a new service: %q, %v", got, err)
+	}
+	for pattern, takes := range map[string]bool{"www.acme.test": true, "www.acme.test/shop": true, `"*.acme.test"`: true, "acme.test": false, `"*"`: false} {
+		write("gold: {}", private+"}}, site: {hosts: ["+pattern+"], domains: {site: {}")
+		got, _ := lb.reloader.dryRun()
+		if n := strings.Count(got, "do not count there: www.acme.test"); n > 1 || n == 1 != takes {
+			t.Errorf("%s: %q", pattern, got)
+		}
+		if takes && lb.reloader.reloadLocked(admin.Requester{}, causeFileChanged) == nil {
+			t.Fatalf("%s has not waited for an operator", pattern)
+		}
 	}
 	withAdminHost := *cfg
 	withAdminHost.Admin.Host = "acme.app.test"

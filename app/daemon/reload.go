@@ -340,6 +340,7 @@ func (r *reloader) dryRun() (changes string, err error) {
 	err = checkLargeChange(c.old, c.next, r.tenants.current(), c.directory)
 	losses := c.losses
 	if large, ok := errors.AsType[largeChange](err); ok {
+		losses = slices.DeleteFunc(losses, func(loss string) bool { return strings.Contains(string(large), loss) })
 		losses, err = slices.Insert(losses, 0, string(large)), nil
 	}
 	return strings.Join(losses, "; "), err

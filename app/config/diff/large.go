@@ -2,6 +2,7 @@ package diff
 
 import (
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -113,6 +114,46 @@ func unsignedSuccessors(removed *balancer.ClusterConfig, old, next *config.Confi
 		}
 	}
 	return changes
+}
+
+// TakenOwnHosts names the own hosts of tenants that only next gives to a service or to the admin API, which come first.
+func TakenOwnHosts(old, next *config.Config, ownHosts iter.Seq[string]) []string {
+	had, added := hostNames(old), hostNames(next)
+	if maps.DeleteFunc(added, func(name string, _ bool) bool { return had[name] }); len(added) == 0 {
+		return nil
+	}
+	var taken []string
+	for host := range ownHosts {
+		if isAmong(added, host) && !isAmong(had, host) {
+			taken = append(taken, host)
+		}
+	}
+	if slices.Sort(taken); taken == nil {
+		return nil
+	}
+	return []string{"the configuration takes own hosts from their tenants, whose states, limits and bills then do not count there: " + fewOf(taken)}
+}
+
+// hostNames returns the names in the host patterns, with a wildcard as ".example.com".
+func hostNames(c *config.Config) map[string]bool {
+	names := map[string]bool{c.Admin.Host: true}
+	for i := range c.Clusters {
+		for _, pattern := range c.Clusters[i].Hosts {
+			name, _, _ := strings.Cut(pattern, "/")
+			names[strings.TrimPrefix(name, "*")] = true
+		}
+	}
+	delete(names, "") // own hosts come before "*"
+	return names
+}
+
+func isAmong(names map[string]bool, host string) bool {
+	for i := range host {
+		if (i == 0 || host[i] == '.') && names[host[i:]] {
+			return true
+		}
+	}
+	return false
 }
 
 // LargeMoves returns what after takes away from where it is served, if that is more
