@@ -66,7 +66,7 @@ func (s *Store) preview(ctx context.Context, w *wanted, since time.Time) (coming
 			return nil, ErrBehind
 		}
 	}
-	if slices.ContainsFunc(s.awaitedByOthersLocked(), func(node string) bool { return !hasAnswered[node] && s.signs[node].wholeAt.Before(since) }) {
+	if slices.ContainsFunc(s.awaitedByOthersLocked(since), func(node string) bool { return !hasAnswered[node] && s.signs[node].wholeAt.Before(since) }) {
 		return nil, ErrBehind
 	}
 	return coming, nil

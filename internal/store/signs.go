@@ -2,7 +2,6 @@ package store
 
 import (
 	"maps"
-	"slices"
 	"time"
 )
 
@@ -71,14 +70,24 @@ func (s *Store) awaited() (nodes []string) {
 	return nodes
 }
 
+func (l *link) noteAwaits(nodes []string) {
+	maps.DeleteFunc(l.awaits, func(_ string, at time.Time) bool { return time.Since(at) >= 2*holdPatience })
+	for _, node := range nodes {
+		l.awaits[node] = l.repliedAt
+	}
+}
+
 // awaitedByOthersLocked is awaited for those who pass their records on to us. We can have no contact of our own with such a node.
-func (s *Store) awaitedByOthersLocked() (nodes []string) {
+// What has reached them after a time can still be on its way to us, so it counts too.
+func (s *Store) awaitedByOthersLocked(since time.Time) (nodes []string) {
 	for _, l := range s.links {
-		if time.Since(l.repliedAt) < holdPatience {
-			nodes = append(nodes, l.awaits...)
+		for node, at := range l.awaits {
+			if node != s.node && (!at.Before(since) || at.Equal(l.repliedAt) && time.Since(at) < holdPatience) {
+				nodes = append(nodes, node)
+			}
 		}
 	}
-	return slices.DeleteFunc(nodes, func(node string) bool { return node == s.node })
+	return nodes
 }
 
 // IsBehind reports whether another load balancer has records that are still to come.

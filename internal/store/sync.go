@@ -165,7 +165,7 @@ type link struct {
 	isJoined   bool // it has said so in its last reply, and no call has failed since
 	lacks      bool // see message
 	unreached  []unreached
-	awaits     []string // see message
+	awaits     map[string]time.Time // see message; when its reply has last named each
 	isEarlier  bool
 	inStep     bool // the last exchange was complete
 	isBusy     bool // Run is exchanging changes with it
@@ -189,7 +189,7 @@ func (s *Store) linkTo(c Contact) *link {
 func (s *Store) linkLocked(c Contact) *link {
 	l := s.links[c.Way]
 	if l == nil {
-		l = &link{comparing: make(chan struct{}, 1), pace: newPace()}
+		l = &link{comparing: make(chan struct{}, 1), pace: newPace(), awaits: map[string]time.Time{}}
 		s.links[c.Way] = l
 	}
 	return l
@@ -238,7 +238,8 @@ func (s *Store) call(ctx context.Context, c Contact, l *link, m *message) (reply
 	isSelf := reply.Node == s.node && c.Path != Process
 	s.mu.Lock()
 	l.node, l.name, l.isSelf, l.isJoined, l.isEarlier = reply.Node, reply.Name, isSelf, reply.Joined && !isSelf, false
-	l.lacks, l.unreached, l.awaits, l.repliedAt = reply.Lacks, reply.Unreached, reply.Awaits, time.Now()
+	l.lacks, l.unreached, l.repliedAt = reply.Lacks, reply.Unreached, time.Now()
+	l.noteAwaits(reply.Awaits)
 	s.mu.Unlock()
 	if isSelf {
 		return nil, errSelf
