@@ -70,7 +70,7 @@ type ListenerConfig struct {
 	// name for `listeners` in sub-domains, and for logs
 	Name string `key:"name" is:"name" missing:"the address"`
 	// host:port; without host, or with 0.0.0.0: all local addresses, also those of IPv6; port 0: any free port; give several of these different hosts, or an upgrade mixes them up.
-	// Another spelling of the same address needs a restart
+	// A host name counts with one address, IPv4 first. Another spelling of the same address needs a restart
 	Address string `key:"address,required" is:"address"`
 	// the port that clients connect to, if a device in front of Jetway changes it; port mappings use this port
 	PublicPort uint16 `key:"public_port,optional" missing:"the port of address"`

@@ -7,7 +7,7 @@ import (
 
 // Quota limits what a tenant uses in a day or a month, on all peers together.
 type Quota struct {
-	// requests that Jetway has not refused; 0: no limit
+	// requests that Jetway has not refused; those with `respond` count, whatever their status; 0: no limit
 	Requests int `key:"requests" max:"1000000000000"`
 	// bytes from and to clients; 0B: no limit
 	Bytes int64 `key:"bytes" is:"size"`

@@ -47,7 +47,8 @@ type service struct {
 	Block block        `key:",inline"`
 	Rules serviceRules `key:",inline"`
 	// pools of equal servers, by name; or a list of other services or of their domains, whose servers this one uses too, see
-	// [routing](routing.md); a service with `members`, `redirect_to`, `respond` or `rules` needs none
+	// [routing](routing.md); a service with `members`, `redirect_to`, `respond` or `rules` needs none. Without any servers it has no tenants,
+	// so their states, settings and plans do not count there
 	_ struct{} `key:"domains" names:"true"`
 	// a <block>; at least one domain
 	Domains []domain `key:"domains.<domain>,required"`

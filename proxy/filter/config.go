@@ -37,7 +37,8 @@ type Config struct {
 	// `true` [stores responses](cache.md) that members allow a shared cache to store; a single value stands for ttl
 	Cache *Cache `key:"cache" short:"ttl"`
 	// `true` compresses the responses of members, see [compression](routing.md#compression). An ETag without quotes is dropped. With this or `cors`,
-	// members must repeat their `Vary` in a 304, because Jetway adds its own
+	// members must repeat their `Vary` in a 304, because Jetway adds its own. Jetway marks ETags, and removes the mark from `If-Match` only where the same
+	// encoding is on, so include the methods that write. HEAD gets the headers of the plain response, unless it is cached
 	Compress *Compress `key:"compress" short:"encodings"`
 	// HTML that browsers get for errors, see [pages](routing.md#error-pages); a single value stands for file
 	Pages *Pages `key:"pages" short:"file" also:"no host"`

@@ -17,7 +17,7 @@ import (
 
 // CORS tells browsers which other sites may call this one (Fetch Standard, 3.2).
 type CORS struct {
-	// such as `https://app.example.com` or `https://*.example.com`; `own_hosts`: the own hosts of the request's tenant;
+	// such as `https://app.example.com` or `https://*.example.com`; `own_hosts`: the own hosts of the request's tenant, except in a 403 for the client's address;
 	// `"*"`: all
 	AllowOrigins []string `key:"allow_origins,required" is:"origin"`
 	// methods that scripts may use; `"*"`: all
