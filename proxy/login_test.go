@@ -190,6 +190,22 @@ func TestForwardAuthByDomain(t *testing.T) {
 	s.want("GET /\nCookie: sid=ann", "auth_unavailable")
 }
 
+// TestLoginAtHostWithDot: Caddy responds with 200 for a host that it does not know.
+func TestLoginAtHostWithDot(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, forward_auth: {domain: auth}}, login: {domains: {auth: {}}}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			known := strings.TrimSuffix(r.Host, ":80") == "app.test" && r.Header.Get("X-Forwarded-Host") == r.Host && r.Header.Get("X-Original-URL") == "http://"+r.Host+"/"
+			if known && strings.HasPrefix(r.Header.Get("X-Member"), "auth/") {
+				w.Header().Set("Alt-Svc", `h3=":9303"`)
+				w.WriteHeader(401)
+			}
+		}})
+	for _, host := range []string{"app.test", "app.test.", "app.test.:80"} {
+		s.want("GET "+host+"/", "status 401", "!9303")
+	}
+}
+
 // TestLoginTimeIsNotTheMembers: but it counts for timeouts.total, and no member gets a request that is over or whose client has left.
 func TestLoginTimeIsNotTheMembers(t *testing.T) {
 	harness.Thorough(t)

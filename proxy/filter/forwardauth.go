@@ -21,9 +21,10 @@ import (
 // ForwardAuth lets a service decide about each request.
 type ForwardAuth struct {
 	// the address that Jetway asks with GET; 2xx lets the request pass. Unlike those of members, malformed responses are not corrected, and a second one can pass for the next. The system resolves its name, so `timeout` must be longer
-	// than that of resolv.conf, or a silent first name server fails new connections
+	// than that of resolv.conf, or a silent first name server fails new connections. Four headers repeat the client's URL, so a service that allows 16 KiB refuses one of 4 KiB
 	URL string `key:"url,optional" is:"URL" query:"named"`
-	// in place of `url`: a domain whose members Jetway asks, with its health checks and retries
+	// in place of `url`: a domain whose members Jetway asks, with its health checks and retries. They get the client's `Host`, which can be any own host or name below a wildcard.
+	// They must not answer an unknown one with 2xx, as Caddy does if its site has a name
 	Domain string `key:"domain,optional" is:"name"`
 	// with `domain`: its sub-domain
 	SubDomain string `key:"sub_domain,optional" is:"name" missing:"worker"`
@@ -305,7 +306,7 @@ func (a *forwardAuth) digest(x *Exchange, named string) proof.Digest {
 
 // url returns the address that the client has asked for.
 func (x *Exchange) url() string {
-	return x.scheme() + "://" + string(x.Request.RawHost) + string(x.Request.Target)
+	return x.scheme() + "://" + x.hostWithoutDot() + string(x.Request.Target)
 }
 
 // urlWithoutTokens returns the URL to which a login returns. It would otherwise be in the logs of each page on the way.
@@ -369,7 +370,7 @@ func (a *forwardAuth) refusal(x *Exchange, res *fasthttp.Response) *Reply {
 		isOfBody := beginsWithOneOf(name, "content-")
 		if isOneOf(name, "set-cookie") {
 			reply.Header = append(reply.Header, [2]string{string(name), x.withRoute(value)})
-		} else if reply.Status == res.StatusCode() && !isOneOf(name, "date", "server") && (reply.Body != nil || !isOfBody) {
+		} else if reply.Status == res.StatusCode() && !isOneOf(name, "date", "server", "alt-svc") && (reply.Body != nil || !isOfBody) {
 			reply.Header = append(reply.Header, [2]string{string(name), string(value)})
 		}
 	}

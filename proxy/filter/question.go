@@ -24,7 +24,7 @@ func (a *forwardAuth) describe(req *fasthttp.Request, x *Exchange, named string)
 	}
 	h, r := &req.Header, x.Request
 	h.DisableSpecialHeader() // cookies stay as they are
-	h.Add("Host", cmp.Or(a.service.host, string(r.RawHost)))
+	h.Add("Host", cmp.Or(a.service.host, x.hostWithoutDot()))
 	for i := range r.Fields {
 		if f := &r.Fields[i]; !f.Drop && !a.isClaim(x, f, named) && a.passesOn(f.Name) || f.IsProxyLogin() {
 			h.AddBytesKV(f.Name, x.withoutRoutes(f))
@@ -34,7 +34,7 @@ func (a *forwardAuth) describe(req *fasthttp.Request, x *Exchange, named string)
 		x.sendRenewedCookies(h)
 	}
 	client := x.Forwarding.Known().String() // the service can have networks that need no login
-	for _, f := range [...][2]string{{"X-Forwarded-Method", string(r.Method)}, {"X-Forwarded-Proto", x.scheme()}, {"X-Forwarded-Host", string(r.RawHost)},
+	for _, f := range [...][2]string{{"X-Forwarded-Method", string(r.Method)}, {"X-Forwarded-Proto", x.scheme()}, {"X-Forwarded-Host", x.hostWithoutDot()},
 		{"X-Forwarded-Uri", string(r.Target)}, {"X-Forwarded-For", client}, {"X-Forwarded-Tenant", named}, {"X-Real-IP", client},
 		{"X-Original-Method", string(r.Method)}, {"X-Original-URL", x.url()}, {"X-Auth-Request-Redirect", x.urlWithoutTokens()},
 		{"X-Forwarded-Routed-Uri", string(x.Path) + x.query()}, {"X-Request-Id", string(x.ID)}, {"X-Client-Cert-Subject", x.CertSubject}} {
@@ -53,6 +53,11 @@ func (a *forwardAuth) describe(req *fasthttp.Request, x *Exchange, named string)
 			h.Add(own.Name, value)
 		}
 	}
+}
+
+// hostWithoutDot returns the client's Host without a last dot in its name. Routing ignores that dot, but a service could take it for another site.
+func (x *Exchange) hostWithoutDot() string {
+	return strings.TrimSuffix(strings.Replace(string(x.Request.RawHost), ".:", ":", 1), ".")
 }
 
 // setTarget sets the path and query of an empty request. Otherwise fasthttp would parse them together with the Host header, and
