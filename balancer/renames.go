@@ -14,6 +14,13 @@ import (
 // Orders name their service and domain, and follow neither to another name: nobody can tell a rename from new servers with other data.
 // This file finds the orders that a configuration would end in this way, so that it can be refused.
 
+// Config returns the configuration in use. Do not change it.
+func (r *Router) Config() Config {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.cfg
+}
+
 // OrdersLostBy describes the orders that next would end because it replaces their service or domain, each with its way out. It changes nothing.
 func (r *Router) OrdersLostBy(next Config) ([]string, error) {
 	r.mu.Lock()

@@ -17,6 +17,7 @@ import (
 	"jetway/app/config"
 	"jetway/app/order"
 	"jetway/app/standby"
+	"jetway/balancer"
 	"jetway/tenant"
 )
 
@@ -41,6 +42,7 @@ type stagedConfig struct {
 	hash      string                   // likewise
 	needed    []neededOrder            // likewise
 	previous  config.Config            // likewise, but only clusters, plans and amounts
+	routing   balancer.Config          // likewise
 	use       storedUse                // likewise
 	edits     map[string]order.Edits   // of the files that it replaces, by path
 	notInUse  error                    // why the files before the commit were not in use; nil: they were
@@ -318,7 +320,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	st.needed = r.neededOrders()
 	old = r.current.Load()
 	st.previous.Clusters, st.previous.Tenants.Plans, st.previous.Proxy.Amounts = old.Clusters, old.Tenants.Plans, old.Proxy.Amounts
-	st.use = r.tenants.storedUse()
+	st.use, st.routing = r.tenants.storedUse(), r.tenants.router.Config()
 	st.leftKeys, st.writtenAt, st.hash = r.tenants.revoked.Left(), r.tenants.current().writtenAt, r.tenants.current().hash
 	if err := st.write(at, forgetsEdits); err != nil {
 		return p, err
@@ -382,6 +384,9 @@ func (r *reloader) checkRollbackLocked() error {
 		if lost := r.tenants.lossesBetween(r.current.Load(), &r.committed.previous, r.committed.use); len(lost) > 0 {
 			return fmt.Errorf("with a rollback, %s; apply the files that you want", lost[0])
 		}
+	}
+	if err := r.tenants.checkRenames(r.committed.routing); err != nil {
+		return fmt.Errorf("cannot roll back: %w", err)
 	}
 	return checkNoneEnded(r.committed.needed)
 }
