@@ -180,9 +180,10 @@ func (t *Table) TakenAddress(name string) string {
 	return slices.Min(taken)
 }
 
-// AddressLostBy returns a host pattern that is meant for a tenant by its name, if the same address with a new name does not
-// get to the same domains; empty: there is none.
-func (t *Table) AddressLostBy(name, newName string) (lost string) {
+// AddressLostBy returns a host pattern with the name of a tenant, if the same address with a new name does not get to the same
+// domains; empty: there is none. One that is not meant for the tenant makes its name a taken one, see TakenAddress.
+func (t *Table) AddressLostBy(name, newName string) (pattern string, isMeant bool) {
+	lost := map[bool][]string{} // by whether it is meant
 	isAlike := func(a, b *Cluster) bool { return a.Config.Key == b.Config.Key }
 	for _, h := range t.hosts {
 		if !h.clusters[0].Config.HasDomain() {
@@ -190,14 +191,17 @@ func (t *Table) AddressLostBy(name, newName string) (lost string) {
 		}
 		usual, next := t.patternsOf(h, UsualName), t.patternsOf(h, newName)
 		for i, at := range t.patternsOf(h, name) {
-			isMeant := usual[i] == nil || h.identify != t.tenants.Identifier("") // else the name is taken, see TakenAddress
+			isMeant := usual[i] == nil || h.identify != t.tenants.Identifier("")
 			isKept := next[i] != nil && next[i].Service == h.Service && slices.EqualFunc(next[i].clusters, h.clusters, isAlike)
-			if at == h && usual[i] != h && isMeant && !isKept && (lost == "" || h.Pattern < lost) {
-				lost = h.Pattern
+			if at == h && usual[i] != h && !isKept {
+				lost[isMeant] = append(lost[isMeant], h.Pattern)
 			}
 		}
 	}
-	return lost
+	if isMeant = len(lost[true]) > 0; len(lost[isMeant]) == 0 {
+		return "", false
+	}
+	return slices.Min(lost[isMeant]), isMeant
 }
 
 // patternsOf returns where each address leads that the rules of a pattern give a tenant; nil: nowhere.

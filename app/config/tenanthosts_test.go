@@ -66,11 +66,13 @@ services: {shared: {hosts: [`+hosts+`], members: [10.0.0.9:80]}, other: {members
 			t.Fatal(err)
 		}
 		equal(t, "taken address", table.TakenAddress("big"), taken)
-		equal(t, "lost by a rename", table.AddressLostBy("big", "small"), lost)
+		pattern, isMeant := table.AddressLostBy("big", "small")
+		equal(t, "lost by a rename", pattern, lost)
+		equal(t, "meant for the tenant", isMeant, lost != "" && taken == "")
 	}
 	f(byHost, `"*.app.test"`, "hosts: [big.app.test], identify: "+byHost, "", "big.app.test")
 	f(byHost, `"*.app.test"`, "hosts: [big.app.test, small.app.test], identify: "+byHost, "", "")
-	f(byHost, `"*.app.test"`, "hosts: [big.app.test]", "big.app.test", "") // a rename is the way out
+	f(byHost, `"*.app.test"`, "hosts: [big.app.test]", "big.app.test", "big.app.test") // a rename is the way out
 	f(byHost, "big.app.test", "hosts: [other.test]", "", "big.app.test")
 	f(byHost, "big.app.test", "hosts: [other.test], identify: "+byPath, "", "big.app.test")
 	f(`[{host: "{tenant}.app.test"}, {host: "{tenant}.eu.test"}]`, `"*.app.test", big.eu.test`, "hosts: [other.test]", "", "big.eu.test")

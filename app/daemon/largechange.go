@@ -30,7 +30,7 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 	if d := next.Tenants.Directory; nextTenants.list != nil || d.Store && !nextTenants.hasMovedOn || d.SQL != nil || d.HTTP != nil {
 		changes = append(changes, diff.LostPlans(old, next, oldTenants.list, nextTenants.list)...)
 	}
-	changes = slices.Concat(changes, diff.RenamedTenants(next, oldTenants.list, nextTenants.list), diff.TakenOwnHosts(old, next, nextTenants.knownHosts))
+	changes = slices.Concat(changes, diff.RenamedTenants(next, oldTenants.list, nextTenants.list), takenOwnHosts(old, next, oldTenants, nextTenants))
 	if column, first, n := oldTenants.list.LostColumn(nextTenants.list, next.Tenants.Plans); n > 0 {
 		changes = append(changes, fmt.Sprintf("the tenants file has lost its column %q, which restricts %d of %d tenants, such as %q", column, n, oldTenants.list.Len(), first))
 	}
@@ -65,6 +65,13 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 	return largeChange(strings.Join(changes, "; "))
 }
 
+func takenOwnHosts(old, next *config.Config, oldTenants, nextTenants *tenantDirectory) []string {
+	if oldTenants.hostCache != nil && nextTenants.hostCache != nil { // a changed directory has cached nothing yet
+		nextTenants = oldTenants
+	}
+	return diff.TakenOwnHosts(old, next, nextTenants.knownHosts)
+}
+
 // checkWaitingFile is checkLargeChange, if the change of the tenants file is large by itself. A large change of the
 // configuration alone passes, because it can include keys that only a new process can apply.
 func (t *tenantComponent) checkWaitingFile(c *change) error {
@@ -95,7 +102,7 @@ func checkAppliedVariables(old, next *config.Config) error {
 
 // storedLosses says which domains, plans, quotas and hosts a prepared change takes from the tenants in the store, and which own hosts from any.
 func (t *tenantComponent) storedLosses(c *change) []string {
-	ownHosts := diff.TakenOwnHosts(c.old, c.next, c.directory.knownHosts)
+	ownHosts := takenOwnHosts(c.old, c.next, t.current(), c.directory)
 	if c.directory.live == nil {
 		return ownHosts
 	}

@@ -354,7 +354,7 @@ func changeTenant(c *Call, in *struct {
 			return conflict(&FieldError{"name", fmt.Errorf("the configuration lists %s by name in %s, so it would lose that; give it that by its own plan or domain, and remove the name", before.Name, where)})
 		}
 		if t.Name != before.Name {
-			if address := c.Router.Table().AddressLostBy(before.Name, t.Name); address != "" {
+			if address, isMeant := c.Router.Table().AddressLostBy(before.Name, t.Name); isMeant {
 				return conflict(&FieldError{"name", fmt.Errorf("the configuration has the host %s for %s, so it would lose that; first add such a host for %s beside it", address, before.Name, t.Name)})
 			}
 		}
@@ -375,6 +375,11 @@ func changeTenant(c *Call, in *struct {
 	v := in.result(c, t)
 	if v.IsUnchanged = !c.dryRun && before.isLike(v.TenantRow) && slices.Equal(statesBefore, c.statesOf(t)); v.IsUnchanged {
 		c.Note("nothing has changed, because the tenant was so already")
+	}
+	if v.Name != before.Name {
+		if address, _ := table.AddressLostBy(before.Name, v.Name); address != "" {
+			c.Note("the tenant leaves the servers of " + address + ", because the configuration has no such host for its new name")
+		}
 	}
 	for _, old := range before.Hosts {
 		if in.Hosts != nil && len(*in.Hosts) > 0 && !hasHost(t, old.Host) {
@@ -482,7 +487,7 @@ func (c *Call) deleteStored(in *aTenant, id tenant.ID) (*DeletedTenant, error) {
 	}
 	if where := c.Router.Table().ListsName(name); where != "" {
 		c.Note(fmt.Sprintf("the configuration still lists the name %s in %s, which counts for any tenant that gets it", name, where))
-	} else if address := c.Router.Table().AddressLostBy(name, balancer.UsualName); address != "" {
+	} else if address, isMeant := c.Router.Table().AddressLostBy(name, balancer.UsualName); isMeant {
 		c.Note(fmt.Sprintf("the configuration still has the host %s, which counts for any tenant that gets the name %s", address, name))
 	}
 	c.auditDeletion(name, int64(t.ID))

@@ -131,6 +131,17 @@ func TestRollbackKeepsDomainOfStoredTenant(t *testing.T) {
 	contains(t, b.call("POST", "/config/rollback", id).text, "with a rollback, 1 stored tenants get 503")
 }
 
+func TestRollbackKeepsMaintenanceOfRenamedService(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	renamed := strings.Replace(b.conf, "  app: {", "  shop: {", 1)
+	b.must(t, "POST", "/config/rollback", b.commit(renamed))
+	id := b.commit(renamed)
+	b.mustRun(t, "maintenance", "on", "shop")
+	contains(t, b.call("POST", "/config/rollback", id).text, "service shop is in maintenance")
+}
+
 func TestMissingPlanOfStoredTenantsWarns(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
@@ -334,6 +345,21 @@ func TestNoTenantGetsTheAddressOfAnother(t *testing.T) {
 	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, `["*.app.test"]`, `[app.test, "*/app"]`, 1))
 	b.mustRun(t, "reload")
 	contains(t, b.call("PUT", "/tenants/eve/hosts/acme.app.test?target=app.test", "").Error, "is the address of the tenant name acme")
+}
+
+func TestRenameOfTenantWithItsOwnService(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.mustRun(t, "tenants", "add", "big")
+	use := func(more string) {
+		b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "services:\n", "services:\n  vip: {hosts: [big.app.test], members: [127.0.0.1:1]"+more+"}\n", 1))
+		b.mustRun(t, "reload")
+	}
+	use(`, identify: [{host: "{tenant}.app.test"}]`)
+	contains(t, b.call("PATCH", "/tenants/big", `{"name": "small"}`).Error, "first add such a host for small")
+	use("")
+	contains(t, b.must(t, "PATCH", "/tenants/big", `{"name": "small"}`).text, "leaves the servers of big.app.test")
 }
 
 func TestCheckNamesLostHostsOfTheStore(t *testing.T) {
