@@ -67,7 +67,7 @@ type ClusterConfig struct {
 	MemberScheme Scheme `key:"member_scheme" words:"auto,same,http,https" default:"auto"`
 	// HTTP version that members speak; `h2` is HTTP/2, which [gRPC](https.md#grpc) needs. If a firewall silently forgets such a connection, its requests wait for about 20 s
 	MemberProtocol MemberProtocol `key:"member_protocol" words:"http/1.1,h2" default:"http/1.1"`
-	// TLS between Jetway and members; a `unix:` member gets it only with `member_scheme: https`. A new certificate counts at once, even if it is not valid yet
+	// TLS between Jetway and members; this does not switch it on, see `member_scheme`; a `unix:` member gets it only with `member_scheme: https`. A new certificate counts at once, even if it is not valid yet
 	MemberTLS MemberTLS `key:"member_tls"`
 	// false: each request gets a new connection to its member, so that no POST is lost when a member closes idle ones, as in its reload; only for http/1.1
 	NoKeepAlive bool `key:"member_keep_alive" words:"true,false"`
@@ -149,14 +149,14 @@ type QueueLimits struct {
 type MemberTLS struct {
 	CAFile     string `key:"ca_file" is:"file" check:"certificates"` // PEM; empty: the system's CAs
 	CASum      string // hash of the content of all files, so that new ones get new connections
-	ServerName string `key:"server_name" is:"host"` // expected name in the certificate; empty: the member's host
+	ServerName string `key:"server_name" is:"host"` // expected name in the certificate; empty: the member's host. Jetway does not correct redirects to this name
 	Insecure   bool   `key:"insecure"`              // do not verify certificates
 	// PEM, the certificate that Jetway shows to members, but not if they ask for it by renegotiation, as IIS can; a new file counts at once; empty: none
 	CertFile string `key:"cert_file" is:"file"`
 	// PEM private key of this certificate
 	KeyFile string `key:"key_file" is:"file" check:"any"`
 	// the server name that Jetway sends; member: server_name; host: the host of the request, as virtual hosts of Apache
-	// need it; the certificate can then be for either name
+	// need it; the certificate can then be for either name, and TCP checks do not verify it
 	HostAsSNI bool                       `key:"sni" words:"member,host"`
 	Texts     unique.Handle[MemberTexts] // zero: none
 	Site      bool                       // the members are load balancers of another site, and CAFile has the shared key

@@ -22,7 +22,7 @@ type Config struct {
 	// true: Jetway keeps the tenants itself, on all load balancers, and its [API](signup.md) and commands change them
 	Store bool `key:"store,optional"`
 	// a table (.csv, .tsv, .txt) with the columns name, id, active, plan and hosts, or a .yaml file with a list of sections
-	// with these keys; only name is required, and id if ranges place the tenants
+	// with these keys; only name is required, and id if ranges place the tenants. A change, also by `tenants add`, counts only when the file has been unchanged for a second
 	TenantsFile string         `key:"file,optional" is:"file" check:"tenants"` // read by package config
 	Columns     tenant.Columns `key:",inline"`
 	// a table with the columns tenant and sha256, see [API keys](credentials.md#api-keys)
@@ -85,11 +85,11 @@ type SQL struct {
 
 // HTTP is a service that returns tenants by GET.
 type HTTP struct {
-	URL string `key:"url,required" query:"named"` // with `{tenant}` in place of the name
+	URL string `key:"url,required" query:"named"` // with `{tenant}` in place of the name; `tenants refresh` does not get past a cache in front of it
 	// the same for the own hosts of tenants, with `{host}`; it returns `{"tenant": "acme.com", "target": "TARGET/PATH"}`,
 	// see [own hosts](tenants.md#own-hosts); empty: tenants have no own hosts
 	HostsURL string `key:"hosts_url" query:"named"`
-	// the same for API keys, with `{sha256}`; it returns `{"tenant": "acme.com"}`
+	// the same for API keys, with `{sha256}`; it returns `{"tenant": "acme.com"}`; 400 and 422 end a key too, even if a gateway sends them
 	KeysURL string `key:"keys_url,optional" query:"named"`
 	// the same for the IDs that the issuer of tokens has for tenants, with `{id}`
 	IssuerIDURL string `key:"issuer_id_url,optional" query:"named"`
