@@ -161,10 +161,10 @@ type ExecConfig struct {
 	// program and arguments that stop one. It must leave the list of members, or it counts towards the maximum. After three failures other than 75,
 	// Jetway keeps a member until its own restart
 	Stop []string `key:"stop,required"`
-	// program and arguments that list the running members; empty: there is no such command. After a start, Jetway gives no order until this has worked.
+	// program and arguments that list the running members; empty: there is no such command. A new leader gives no order until this has worked.
 	// Without it, Jetway can start members twice when a peer returns with an open order. After a crash of all peers it can overlook, or stop, those that joined seconds before
 	List []string `key:"list"`
-	// for one command; Jetway then kills it, with its children that do not use `setsid`. Its own stop or upgrade kills a start after 3 s, but not those
+	// for one command; Jetway then kills it, with its children that do not use `setsid`. When Jetway stops or upgrades, it kills `start` after 3 s, and leaves its children running
 	Timeout   time.Duration    `key:"timeout" default:"30s" min:"1ms"`
 	Settings  command.Settings `key:",inline"`
 	ConfigDir string           // see workingDir
