@@ -190,8 +190,8 @@ func TestForwardAuthByDomain(t *testing.T) {
 	s.want("GET /\nCookie: sid=ann", "auth_unavailable")
 }
 
-// TestLoginAtHostWithDot: Caddy responds with 200 for a host that it does not know.
-func TestLoginAtHostWithDot(t *testing.T) {
+// TestLoginAtOtherSpellingOfHost: Caddy responds with 200 for a host that it does not know.
+func TestLoginAtOtherSpellingOfHost(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, forward_auth: {domain: auth}}, login: {domains: {auth: {}}}`,
 		app: func(w http.ResponseWriter, r *http.Request) {
@@ -201,7 +201,7 @@ func TestLoginAtHostWithDot(t *testing.T) {
 				w.WriteHeader(401)
 			}
 		}})
-	for _, host := range []string{"app.test", "app.test.", "app.test.:80"} {
+	for _, host := range []string{"app.test", "app.test.", "app.test.:80", "APP.Test", "APP.TEST.:80", "app.test:"} {
 		s.want("GET "+host+"/", "status 401", "!9303")
 	}
 }

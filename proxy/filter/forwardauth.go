@@ -306,7 +306,7 @@ func (a *forwardAuth) digest(x *Exchange, named string) proof.Digest {
 
 // url returns the address that the client has asked for.
 func (x *Exchange) url() string {
-	return x.scheme() + "://" + x.hostWithoutDot() + string(x.Request.Target)
+	return x.scheme() + "://" + x.routedHost() + string(x.Request.Target)
 }
 
 // urlWithoutTokens returns the URL to which a login returns. It would otherwise be in the logs of each page on the way.

@@ -24,7 +24,7 @@ func (a *forwardAuth) describe(req *fasthttp.Request, x *Exchange, named string)
 	}
 	h, r := &req.Header, x.Request
 	h.DisableSpecialHeader() // cookies stay as they are
-	h.Add("Host", cmp.Or(a.service.host, x.hostWithoutDot()))
+	h.Add("Host", cmp.Or(a.service.host, x.routedHost()))
 	for i := range r.Fields {
 		if f := &r.Fields[i]; !f.Drop && !a.isClaim(x, f, named) && a.passesOn(f.Name) || f.IsProxyLogin() {
 			h.AddBytesKV(f.Name, x.withoutRoutes(f))
@@ -34,7 +34,7 @@ func (a *forwardAuth) describe(req *fasthttp.Request, x *Exchange, named string)
 		x.sendRenewedCookies(h)
 	}
 	client := x.Forwarding.Known().String() // the service can have networks that need no login
-	for _, f := range [...][2]string{{"X-Forwarded-Method", string(r.Method)}, {"X-Forwarded-Proto", x.scheme()}, {"X-Forwarded-Host", x.hostWithoutDot()},
+	for _, f := range [...][2]string{{"X-Forwarded-Method", string(r.Method)}, {"X-Forwarded-Proto", x.scheme()}, {"X-Forwarded-Host", x.routedHost()},
 		{"X-Forwarded-Uri", string(r.Target)}, {"X-Forwarded-For", client}, {"X-Forwarded-Tenant", named}, {"X-Real-IP", client},
 		{"X-Original-Method", string(r.Method)}, {"X-Original-URL", x.url()}, {"X-Auth-Request-Redirect", x.urlWithoutTokens()},
 		{"X-Forwarded-Routed-Uri", string(x.Path) + x.query()}, {"X-Request-Id", string(x.ID)}, {"X-Client-Cert-Subject", x.CertSubject}} {
@@ -55,9 +55,15 @@ func (a *forwardAuth) describe(req *fasthttp.Request, x *Exchange, named string)
 	}
 }
 
-// hostWithoutDot returns the client's Host without a last dot in its name. Routing ignores that dot, but a service could take it for another site.
-func (x *Exchange) hostWithoutDot() string {
-	return strings.TrimSuffix(strings.Replace(string(x.Request.RawHost), ".:", ":", 1), ".")
+// routedHost returns the name by which the request is routed, with the client's port. A service could take another spelling,
+// such as upper case or a last dot, for another site.
+func (x *Exchange) routedHost() string {
+	_, sent, port := x.origin()
+	name := cmp.Or(string(x.Request.Host), sent)
+	if port == "" {
+		return name
+	}
+	return name + ":" + port
 }
 
 // setTarget sets the path and query of an empty request. Otherwise fasthttp would parse them together with the Host header, and
