@@ -183,7 +183,7 @@ func (lb *loadBalancer) components() []component {
 			return func() { lb.orders.noteTenants(c.directory) }, nil, nil
 		}},
 		{name: "tenants", stage: stageBackground, run: lb.tenants.Run, metrics: lb.tenantMetrics(),
-			warnings: func() []problem.Problem { return lb.tenants.current().warnings(lb.router.Table().Tenants()) }, prepare: lb.tenants.prepareChange},
+			warnings: func() []problem.Problem { return lb.tenants.warnings(lb.router.Table()) }, prepare: lb.tenants.prepareChange},
 		{name: "sessions", stage: stageBackground, run: lb.exclusively(lb.sessions.Run), prepare: func(c *change) (commit, abort func(), err error) {
 			commit, err = lb.sessions.prepare(c.next, &c.routing)
 			return commit, nil, err

@@ -42,6 +42,7 @@ type tenantComponent struct {
 	stored     *stored.Directory // also while it is not in use
 	hosts      *hosts.Watcher
 	hostOwners *store.Table // see hostowners.go
+	taken      takenHosts
 	site       func() string
 	keepOwners func()        // see restoreOwners
 	changed    chan struct{} // capacity 1: inUse is another one
@@ -316,6 +317,11 @@ func (u *tenantDirectory) warnings(r *tenant.Resolver) (list []problem.Problem) 
 		return list
 	}
 	return append(list, problem.TenantRecord.Say(bad.Text).OfTenant(bad.Tenant))
+}
+
+func (t *tenantComponent) warnings(table *balancer.Table) []problem.Problem {
+	u := t.current()
+	return append(u.warnings(table.Tenants()), t.taken.warnings(table, u)...)
 }
 
 func (u *tenantDirectory) close() {
