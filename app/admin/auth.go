@@ -16,7 +16,6 @@ import (
 
 	"jetway/app/order"
 	"jetway/internal/pemfile"
-	"jetway/internal/problem"
 	"jetway/internal/subject"
 	"jetway/internal/text"
 )
@@ -139,59 +138,6 @@ func readTokens(file string) ([]operator, error) {
 		return nil, err
 	}
 	return ParseTokens(string(data))
-}
-
-// ParseTokens parses lines of "TOKEN", "NAME TOKEN" or "NAME TOKEN read". With
-// "read", the token cannot change anything. It ignores empty lines and those
-// that begin with #.
-func ParseTokens(text string) ([]operator, error) {
-	var all []operator
-	n := 0
-	for line := range strings.Lines(text) {
-		n++
-		words := strings.Fields(line)
-		if len(words) == 0 || strings.HasPrefix(words[0], "#") {
-			continue
-		}
-		t := operator{name: fmt.Sprintf("token %d", len(all)+1), scope: order.ScopeAll}
-		secret := words[0]
-		if len(words) > 1 {
-			t.name, secret = words[0], words[1]
-		}
-		switch {
-		case len(words) > 3 || len(words) == 3 && words[2] != "read":
-			return nil, problem.New(fmt.Sprintf("line %d is invalid", n), `"TOKEN", "NAME TOKEN" or "NAME TOKEN read"`)
-		case len(t.name) >= 7 && strings.Trim(t.name, "<|>") == "":
-			return nil, problem.New(fmt.Sprintf("line %d is the mark of a merge conflict", n), "only tokens")
-		case isOfFailedTemplate(line, secret, len(words)):
-			return nil, problem.New(fmt.Sprintf("line %d seems to have a name without its token, or a variable", n), "the token itself after the blank, or no blank")
-		case len(secret) < tokenSizeMin:
-			return nil, problem.New(fmt.Sprintf("line %d has a token of %d bytes", n, len(secret)), fmt.Sprintf("at least %d, such as those of jetway keygen admin", tokenSizeMin))
-		case strings.ContainsFunc(secret, func(r rune) bool { return r < ' ' || r == 0x7f }):
-			return nil, problem.New(fmt.Sprintf("line %d has a control character, which no client can send", n), "a token such as those of jetway keygen admin")
-		case len(all) == tokensMax:
-			return nil, fmt.Errorf("it contains more than %d tokens", tokensMax)
-		}
-		if len(words) == 3 {
-			t.scope = order.ScopeRead
-		}
-		t.token = sha256.Sum256([]byte(secret))
-		all = append(all, t)
-	}
-	if len(all) == 0 {
-		return nil, errors.New("it contains no token")
-	}
-	return all, nil
-}
-
-// isOfFailedTemplate reports whether a line has a variable in place of its token, or only a name and the blank after it.
-func isOfFailedTemplate(line, secret string, words int) bool {
-	isName := strings.Trim(secret, "abcdefghijklmnopqrstuvwxyz-_.@") == "" || len(secret) < 32 && strings.ContainsAny(secret, "-_.@")
-	variable, hasDollar := strings.CutPrefix(strings.Trim(secret, `"'`), "$")
-	hasOneCase := variable == strings.ToUpper(variable) || variable == strings.ToLower(variable)
-	isBare := hasOneCase && strings.Contains(variable, "_") && strings.Trim(strings.ToLower(variable), "(abcdefghijklmnopqrstuvwxyz0123456789_)") == ""
-	return hasDollar && (isBare || strings.HasPrefix(variable, "{") && strings.HasSuffix(variable, "}")) ||
-		words == 1 && isName && (strings.Contains(line, secret+" ") || strings.Contains(line, secret+"\t"))
 }
 
 // identify returns the operator who sent a request, false if there is no proof.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/internal/outbound"
 	"jetway/internal/pemfile"
@@ -96,16 +97,7 @@ func (cl *client) findToken(own string) error {
 		}
 		return fmt.Errorf("cannot read --token-file: %w", err)
 	}
-	for line := range strings.Lines(string(data)) {
-		words := strings.Fields(line)
-		switch {
-		case len(words) == 0 || strings.HasPrefix(words[0], "#"):
-			continue
-		case len(words) == 1:
-			cl.token = words[0]
-		default:
-			cl.token = words[1]
-		}
+	if cl.token = admin.FirstToken(string(data)); cl.token != "" {
 		return nil
 	}
 	if cl.tokenFile == "" {

@@ -116,5 +116,5 @@ func checkTokens(path string) error {
 	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o007 != 0 {
 		return problem.New("is readable by all users of this machine", "a mode such as 0600 or 0640")
 	}
-	return nil
+	return notesOf(path, admin.TokenNotes(string(data)))
 }

@@ -103,15 +103,23 @@ func fileWithNotes(check func([]byte) (ignored []error, _ error)) func(path stri
 			return err
 		}
 		ignored, err := check(data)
-		if err != nil || len(ignored) == 0 {
+		if err != nil {
 			return err
 		}
-		var notes fileNotes
-		for _, note := range ignored {
-			notes = append(notes, &pemfile.Error{Path: path, Err: note})
-		}
-		return notes
+		return notesOf(path, ignored)
 	}
+}
+
+// notesOf returns fileNotes, or nil if there are none.
+func notesOf(path string, list []error) error {
+	if len(list) == 0 {
+		return nil
+	}
+	var notes fileNotes
+	for _, note := range list {
+		notes = append(notes, &pemfile.Error{Path: path, Err: note})
+	}
+	return notes
 }
 
 // checkWebhookSecret accepts any bytes, also those that are no text.

@@ -1,0 +1,136 @@
+package admin
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"jetway/app/order"
+	"jetway/internal/problem"
+)
+
+// ParseTokens parses lines of "TOKEN", "NAME TOKEN" or "NAME TOKEN read". With "read", the token cannot change anything.
+func ParseTokens(text string) ([]operator, error) {
+	var all []operator
+	n := 0
+	for line := range strings.Lines(text) {
+		n++
+		words := wordsOf(line)
+		if len(words) == 0 {
+			continue
+		}
+		t, secret := operator{name: fmt.Sprintf("token %d", len(all)+1), scope: order.ScopeAll}, secretOf(words)
+		if len(words) > 1 {
+			t.name = words[0]
+		}
+		switch {
+		case len(words) > 3 || len(words) == 3 && words[2] != "read":
+			return nil, problem.New(fmt.Sprintf("line %d is invalid", n), `"TOKEN", "NAME TOKEN" or "NAME TOKEN read"`)
+		case len(t.name) >= 7 && strings.Trim(t.name, "<|>") == "":
+			return nil, problem.New(fmt.Sprintf("line %d is the mark of a merge conflict", n), "only tokens")
+		case isOfFailedTemplate(line, secret, len(words)):
+			return nil, problem.New(fmt.Sprintf("line %d seems to have a name without its token, or a variable", n), "the token itself after the blank, or no blank")
+		case len(secret) < tokenSizeMin:
+			return nil, problem.New(fmt.Sprintf("line %d has a token of %d bytes", n, len(secret)), fmt.Sprintf("at least %d, such as those of jetway keygen admin", tokenSizeMin))
+		case strings.ContainsFunc(secret, func(r rune) bool { return r < ' ' || r == 0x7f }):
+			return nil, problem.New(fmt.Sprintf("line %d has a control character, which no client can send", n), "a token such as those of jetway keygen admin")
+		case whyNoToken(words) != "":
+			continue
+		case len(all) == tokensMax:
+			return nil, fmt.Errorf("it contains more than %d tokens", tokensMax)
+		}
+		if len(words) == 3 {
+			t.scope = order.ScopeRead
+		}
+		t.token = sha256.Sum256([]byte(secret))
+		all = append(all, t)
+	}
+	if len(all) == 0 {
+		if notes := TokenNotes(text); notes != nil {
+			return nil, problem.New("it "+problem.Of(notes[0]).What, problem.Of(notes[0]).Want)
+		}
+		return nil, errors.New("it contains no token")
+	}
+	return all, nil
+}
+
+// FirstToken returns the one that commands send; empty: there is none.
+func FirstToken(text string) string {
+	for line := range strings.Lines(text) {
+		if words := wordsOf(line); len(words) > 0 && whyNoToken(words) == "" {
+			return secretOf(words)
+		}
+	}
+	return ""
+}
+
+// TokenNotes describes the lines of a valid file that are ignored, or that may not be meant as a token.
+func TokenNotes(text string) (notes []error) {
+	n := 0
+	for line := range strings.Lines(text) {
+		n++
+		note := func(what string) {
+			notes = append(notes, problem.New(fmt.Sprintf("has in line %d %s", n, what), `"NAME TOKEN" with a token from "jetway keygen admin", or # before other text`))
+		}
+		switch words := wordsOf(line); {
+		case len(words) == 0:
+		case whyNoToken(words) != "":
+			note(whyNoToken(words) + ", so that line is ignored")
+		case isWords(secretOf(words)):
+			note("plain words, which count as a token")
+		case strings.HasPrefix(words[0], ";") && !isWords(words[0]):
+			note(`a token that begins with ";", and still counts`)
+		}
+	}
+	return notes
+}
+
+// wordsOf returns those of a line without its comment. A token can begin like one, so only "#" hides a single word.
+func wordsOf(line string) []string {
+	words := strings.Fields(line)
+	switch {
+	case len(words) == 0 || words[0][0] == '#':
+		return nil
+	case len(words) > 1 && (words[0][0] == ';' || strings.HasPrefix(words[0], "//") && !isRandom(words[0])):
+		return nil
+	case len(words) > 1 && words[1][0] == '#' && isRandom(words[0]) && !isRandom(words[1]):
+		return words[:1]
+	}
+	return words
+}
+
+func secretOf(words []string) string { return words[min(len(words), 2)-1] }
+
+// whyNoToken names what anyone can guess, and so must let nobody in; empty: it can be a token.
+func whyNoToken(words []string) string {
+	switch secret := secretOf(words); {
+	case strings.Trim(secret, "-=_*+~/.:;#") == "":
+		return "a divider"
+	case strings.Contains(secret, "@") && strings.Contains(secret[strings.Index(secret, "@"):], ".") && isWords(secret):
+		return "an e-mail address in place of a token"
+	case len(words) > 1 && isRandom(words[0]) && isWords(secret):
+		return "a token before its name"
+	}
+	return ""
+}
+
+// isWords reports whether a text has only words, short numbers and signs between them.
+func isWords(s string) bool {
+	word := `([A-Z]?[a-z]{1,24}|[A-Z]{1,24}|[0-9]{1,4})[0-9]{0,2}`
+	return regexp.MustCompile(`^[-_.@#:=*;/]*` + word + `([-_.@:=*+/]+` + word + `)*[-_.:=*]*$`).MatchString(s)
+}
+
+// isRandom reports whether a word is like one that a program has made.
+func isRandom(s string) bool { return len(s) >= 32 && !isWords(s) && !strings.Contains(s, "@") }
+
+// isOfFailedTemplate reports whether a line has a variable in place of its token, or only a name and the blank after it.
+func isOfFailedTemplate(line, secret string, words int) bool {
+	isName := strings.Trim(secret, "abcdefghijklmnopqrstuvwxyz-_.@") == "" || len(secret) < 32 && strings.ContainsAny(secret, "-_.@")
+	variable, hasDollar := strings.CutPrefix(strings.Trim(secret, `"'`), "$")
+	hasOneCase := variable == strings.ToUpper(variable) || variable == strings.ToLower(variable)
+	isBare := hasOneCase && strings.Contains(variable, "_") && strings.Trim(strings.ToLower(variable), "(abcdefghijklmnopqrstuvwxyz0123456789_)") == ""
+	return hasDollar && (isBare || strings.HasPrefix(variable, "{") && strings.HasSuffix(variable, "}")) ||
+		words == 1 && isName && (strings.Contains(line, secret+" ") || strings.Contains(line, secret+"\t"))
+}
