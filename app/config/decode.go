@@ -7,6 +7,7 @@ import (
 	"iter"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -310,8 +311,11 @@ func (d *decoder) scalar(k *key, n *yaml.Node, field reflect.Value) bool {
 		if e.What != "" && !expanded {
 			what += ": " + e.What
 		}
-		d.problem(n, what, e.Want)
+		d.problem(n, what, e.Want+bracesHint(n.Value))
 		return false
+	}
+	if k.kind.name == "network" && strings.HasPrefix(text, "255.") {
+		d.warn(n, d.quoteAsWritten(n, text)+" is a netmask, but counts as an address", "the length of the prefix after its address, such as 10.0.0.0/24")
 	}
 	if k.kind.name == "file" || k.kind.name == "directory" {
 		d.resolveFile(k, n, field)
@@ -321,6 +325,14 @@ func (d *decoder) scalar(k *key, n *yaml.Node, field reflect.Value) bool {
 	}
 	d.positions[field.Addr().Interface()] = n
 	return true
+}
+
+// bracesHint continues what is expected, if a wrong value has $NAME.
+func bracesHint(written string) string {
+	if regexp.MustCompile(`(^|[^$])\$[A-Z_][A-Z0-9_]{2,}\b`).MatchString(written) {
+		return "; a variable is written ${NAME}"
+	}
+	return ""
 }
 
 // text returns a single value with environment variables replaced. It returns

@@ -40,6 +40,7 @@ func TestWarningOfIgnoredVariables(t *testing.T) {
 		}
 	}
 	f("\nexport TEST_OFFICE=10.0.0.0/8\n", true)
+	f("\n\u200bTEST_OFFICE=10.0.0.0/8\n", true)
 	f("\nTEST_OFFICE: 10.0.0.0/8\n", true)
 	f("\nTEST_OFFICE=\"10.0.0.0/8\n", true)
 	f("A='a\nTEST_OFFICE=10.0.0.0/8\nB='b'\n", true)
@@ -207,4 +208,10 @@ func TestEmptyVariableOpensNothingSilently(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestHabitsOfOtherFiles(t *testing.T) {
+	wantMessage(t, "services: {app: {hosts: [a.test], members: ['10.0.0.1:80'], allow_from: 10.0.0.0 255.255.255.0}}", `"255.255.255.0" is a netmask`)
+	wantMessage(t, "services: {app: {hosts: [a.test], members: ['10.0.0.1:80'], allow_from: $OFFICE}}", "a variable is written ${NAME}")
+	wantMessage(t, "services: {app: {hosts: [a.test], members: ['10.0.0.1:$PORT']}}", "a variable is written ${NAME}")
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"jetway/internal/files"
 )
@@ -80,7 +81,7 @@ func (d *decoder) warnOfIgnoredVariables() {
 		if len(words) == 0 || words[0][0] == '#' || words[0][0] == ';' {
 			continue
 		}
-		if name := words[len(words)-1]; slices.Contains(names, name) {
+		if name := strings.TrimFunc(words[len(words)-1], func(r rune) bool { return r > unicode.MaxASCII }); slices.Contains(names, name) {
 			d.warn(d.root, fmt.Sprintf("the default counts for %s, because line %d of %q does not set it", name, i+1, file), `NAME=VALUE without "export", and an end for each quote`)
 		}
 	}

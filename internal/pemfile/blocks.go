@@ -50,6 +50,13 @@ func readBlocks(path string) ([]block, error) {
 	return nil, &Error{path, err}
 }
 
+// hasRemains reports whether a file has base64 or DER beside its blocks.
+func hasRemains(path string) bool {
+	data, _ := text.Read(path, text.SmallFile) // readBlocks reports the error
+	_, loose := parseBlocks(string(data))
+	return len(loose) > 0 || bytes.Contains(data, []byte("\x06\x03\x55\x04")) // begins an attribute of a name
+}
+
 // parseBlocks also returns the damaged blocks, which package pem skips without a word. It accepts
 // what joining and pasting do to a file: indentation, and line ends that are missing or written as \n.
 // loose has the lines outside of all blocks that look like a part of one.

@@ -70,6 +70,9 @@ func ReadAuthorities(path string) (pool *x509.CertPool, notes []*Error, err erro
 	if len(notes) == len(blocks) {
 		return nil, nil, noCertificate(path, blocks)
 	}
+	if len(notes) == 0 && hasRemains(path) {
+		notes = append(notes, &Error{path, problem.New("has what looks like a certificate outside of all blocks, which is ignored", wholeBlock)})
+	}
 	return pool, append(notes, unfit...), nil
 }
 

@@ -188,6 +188,8 @@ func TestReadAuthorities(t *testing.T) {
 	f(a.pem[:200]+"\n"+b.pem+b.keyPEM, 2, b)
 	f(a.pem+"#"+b.pem, 1, a) // an authority that was switched off stays so
 	f(a.pem+"old: "+b.pem, 1, a)
+	f(a.pem+strings.ReplaceAll(b.pem, "-----", "—–"), 1, a)
+	f(a.pem+string(b.certificate.Raw), 1, a)
 }
 
 func TestAuthorityThatVerifiesNothing(t *testing.T) {

@@ -7,6 +7,7 @@
 package text
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -90,6 +91,11 @@ func Decode(saved string) (string, Encoding, error) {
 		return "", Encoding{}, problem.New("is "+format, "plain text; save or export it as text, a table as CSV")
 	}
 	e := encodingOf(saved)
+	if at := e.appendedAt(saved); at > 0 {
+		head, _, err := Decode(saved[:at])
+		tail, _, tailErr := Decode(saved[at:])
+		return head + tail, e, cmp.Or(err, tailErr)
+	}
 	if e.unit == 0 {
 		return strings.TrimPrefix(saved, mark), e, nil
 	}
@@ -108,6 +114,26 @@ func Decode(saved string) (string, Encoding, error) {
 		b.WriteRune(r)
 	}
 	return strings.TrimPrefix(b.String(), mark), e, nil
+}
+
+// appendedAt returns where the last lines of a file begin, if they have another encoding; 0: nowhere. ">>" writes UTF-16 in
+// Windows PowerShell, and UTF-8 elsewhere.
+func (e Encoding) appendedAt(saved string) int {
+	const lineEnd = "\n\x00" // of UTF-16
+	switch {
+	case e.unit == 0:
+		at := strings.LastIndexByte(saved[:max(strings.IndexByte(saved, 0), 0)], '\n') + 1
+		if at > 0 && strings.HasSuffix(saved, lineEnd) && encodingOf(saved[at:]).unit == 2 {
+			return at
+		}
+	case e.unit == 2 && !e.bigEndian:
+		at := strings.LastIndex(saved, lineEnd) + len(lineEnd)
+		if tail := saved[min(at, len(saved)):]; at%2 == 0 && len(tail) > 2 && strings.HasSuffix(tail, "\n") && utf8.ValidString(tail) &&
+			!strings.ContainsFunc(tail[:len(tail)-1], func(r rune) bool { return r < ' ' && r != '\n' && r != '\r' && r != '\t' }) && strings.ContainsAny(tail, " =,:;-") {
+			return at
+		}
+	}
+	return 0
 }
 
 // otherFormat names what people take for a text file, but is none.

@@ -35,6 +35,13 @@ func TestEveryForm(t *testing.T) {
 	f("\ufeffa\r\n\ufeffb\x1a", "a\nb")
 	f("caf\xe9", "caf\xe9")
 	f("\xff\xfea\x00b", "is UTF-16, but is cut off")
+	wide := Encoding{2, false, true}.Encode
+	f(wide("A=1\r\n")+"B=2\nC=3\n", "A=1\nB=2\nC=3\n")
+	f(wide("A=1\r\n")+"B=22\n", "A=1\nB=22\n")
+	f("A=1\n"+wide("B=2\r\n")[2:], "A=1\nB=2\n")
+	f("A=é\n"+wide("B=é\r\nC=3\r\n"), "A=é\nB=é\nC=3\n")
+	f(wide("A=1\nਅਮਰਜੀਤ"), "A=1\nਅਮਰਜੀਤ") // each of these letters has the byte of a line end
+	f("A=1\nB=\x00\n", "A=1\nB=\x00\n")
 	f("PK\x03\x04", "is a ZIP archive")
 }
 
