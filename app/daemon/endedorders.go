@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"jetway/app/order"
@@ -19,7 +20,7 @@ type neededOrder struct {
 
 // neededOrders returns those of the configuration in use.
 func (lb *loadBalancer) neededOrders() []neededOrder {
-	list := slices.Concat(lb.neededCutovers(), lb.neededMoves())
+	list := slices.Concat(lb.neededCutovers(), lb.neededMoves(), lb.neededPauses())
 	for service, hasEnded := range lb.releases.NeededResults() {
 		list = append(list, neededOrder{"the release of " + service, hasEnded})
 	}
@@ -59,6 +60,29 @@ func (lb *loadBalancer) neededMoves() (list []neededOrder) {
 		}
 		list = append(list, neededOrder{fmt.Sprintf("the move of %s to %s", m.Tenant, m.To), hasEnded})
 	})
+	return list
+}
+
+// neededPauses end for a rollback if the tenant was resumed in another place: its data is there.
+func (lb *loadBalancer) neededPauses() (list []neededOrder) {
+	placesOf := func(name string) (places map[string]string, isPaused bool) {
+		table := lb.router.Table()
+		found := table.Tenants().Peek(name)
+		places, _ = table.PlacesOf(&found)
+		return places, table.OrdersOf(&found).IsPaused()
+	}
+	for o := range lb.orders.book.All() {
+		if !o.IsPaused() {
+			continue
+		}
+		name := o.Tenant()
+		before, _ := placesOf(name)
+		hasEnded := func() bool {
+			now, isPaused := placesOf(name)
+			return !isPaused && slices.ContainsFunc(slices.Collect(maps.Keys(now)), func(host string) bool { return before[host] != "" && before[host] != now[host] })
+		}
+		list = append(list, neededOrder{"the pause in which " + name + " got another place", hasEnded})
+	}
 	return list
 }
 

@@ -32,6 +32,7 @@ type Book struct {
 	// Site is the name of this site, for questions; nil: there are none.
 	Site atomic.Pointer[string]
 
+	startedAt int64 // in Unix milliseconds
 	tagTable  *store.Table
 	ownTags   atomic.Pointer[[]string] // see tags
 	usesStore atomic.Bool
@@ -63,7 +64,7 @@ const KindName = "tenant_orders"
 
 // NewBook adds the kind to a store.
 func NewBook(s *store.Store) *Book {
-	b := &Book{store: s, paused: map[string]Orders{}}
+	b := &Book{store: s, startedAt: time.Now().UnixMilli(), paused: map[string]Orders{}}
 	b.ownTags.Store(new([]string))
 	b.renamed.Store(new(map[tenant.ID]string))
 	merge := func(x, y store.Record) store.Record {

@@ -367,6 +367,8 @@ func (d *Desk) Abort(ctx context.Context, o Order) (Result, error) {
 		result.Notes = append(result.Notes, fmt.Sprintf("the tenant was placed in %s meanwhile; undo that or complete the copy, then run \"jetway tenants resume %s\"", p.To, o.Tenant))
 	} else if i := slices.IndexFunc(r.answers, cannotTell); i >= 0 {
 		result.Notes = append(result.Notes, fmt.Sprintf("if you have placed the tenant in %s, undo that now, because %s cannot tell: %s", p.To, r.answers[i].Name, r.answers[i].RefreshError))
+	} else if len(r.answers) > 0 && r.routes() != p.Routes {
+		result.Notes = append(result.Notes, "but its place or its hosts have changed meanwhile, and that counts")
 	}
 	return result, err
 }
@@ -414,8 +416,14 @@ func (d *Desk) Resume(ctx context.Context, o Order) (Result, error) {
 		return result, err
 	}
 	check := func(r *round) error {
-		if err := r.err(); err != nil && !o.Force && p.To == "" && r.routes() != p.Routes {
+		switch err := r.err(); {
+		case o.Force:
+		case err != nil && p.To == "" && r.routes() != p.Routes:
 			return fmt.Errorf("the tenant stays paused, because its place has changed, and %w", err)
+		case p.To != "" && p.Phase == Quiet && err != nil: // before it is cancelled, so that the operator can still finish it
+			return fmt.Errorf("the tenant stays paused, because its cutover to %s may have finished somewhere; %s. Otherwise: %w", p.To, finishHint(&o, p), err)
+		case p.To != "" && p.Phase == Quiet && len(o.Without) > 0 && d.Book.startedAt > p.Since:
+			return fmt.Errorf("the tenant stays paused, because its cutover to %s may have finished while this load balancer was away; %s, and otherwise add --force", p.To, finishHint(&o, p))
 		}
 		return samePlaces(r.answers, o.Force)
 	}
@@ -497,11 +505,14 @@ func (d *Desk) checkWitnesses(o *Order) error {
 		isGone := b.End == store.Lost || b.End == store.Forgotten
 		isLost := wasAsked && (isGone || folder != "" && folder != folderOf(b)) || isGone && b.Since > r.Pause.Since || !wasAsked && b.RestoredAt > r.Pause.Since
 		if isLost && !slices.ContainsFunc(o.Without, func(name string) bool { return name == b.Name || name == b.Node || name == b.Address }) {
-			return fmt.Errorf("what %s knew of it may be lost; if the data is in %s, run \"jetway move %s --finish %s\", and otherwise add --force",
-				b.Name, r.Pause.To, o.Tenant, r.Pause.ID)
+			return fmt.Errorf("what %s knew of it may be lost; %s, and otherwise add --force", b.Name, finishHint(o, r.Pause))
 		}
 	}
 	return nil
+}
+
+func finishHint(o *Order, p Pause) string {
+	return fmt.Sprintf("if the data is in %s, run \"jetway move %s --finish %s\"", p.To, o.Tenant, p.ID)
 }
 
 func samePlaces(answers []Answer, force bool) error {

@@ -146,6 +146,42 @@ func TestFinishLostByARestore(t *testing.T) {
 	f("", time.Hour, false, false)
 }
 
+// TestResumeAfterMissedFinish: the only one that knows of the finish is gone. No refusal may keep the operator from repeating it.
+func TestResumeAfterMissedFinish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{t: t}
+		w.World = storetest.New(t, 1, w.setUp)
+		a, b := w.Add("a", "", "a"), w.Add("b", "", "a")
+		w.Start(a)
+		w.Start(b)
+		time.Sleep(10 * time.Second)
+		o := acme()
+		o.To, o.ID = "d1", "cutover-1"
+		if _, err := w.processOf(a).desk.Pause(t.Context(), o); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		w.Crash(b)
+		if _, err := w.processOf(a).desk.Finish(t.Context(), o); err != nil {
+			t.Fatal(err)
+		}
+		w.Crash(a)
+		w.Start(b)
+		time.Sleep(10 * time.Second)
+		desk := &w.processOf(b).desk
+		for _, without := range [][]string{nil, {"a"}} {
+			resume := acme()
+			resume.Without = without
+			if _, err := desk.Resume(t.Context(), resume); err == nil || !strings.Contains(err.Error(), "--finish cutover-1") {
+				t.Errorf("without %v: %v", without, err)
+			}
+		}
+		if _, err := desk.Finish(t.Context(), o); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestDryRunLeavesTheList: later orders would not wait for a load balancer that was taken off it, and that may serve clients.
 func TestDryRunLeavesTheList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -76,3 +76,31 @@ func TestFailedCutoverOfTenantPlacedInFile(t *testing.T) {
 	f("private\ncore,2,", "served where it was", "if you have placed the tenant in private, undo that now")
 	f("private", "acme stays paused", "placed in private meanwhile")
 }
+
+// TestRollbackKeepsPlaceOfResumedTenant: it has written to its new domain since.
+func TestRollbackKeepsPlaceOfResumedTenant(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1)[0]
+	placed := strings.Replace(b.conf, `private: {tenant_range: "900-999"}`, `private: {tenants: [acme]}`, 1)
+	b.mustRun(t, "tenants", "pause", "acme")
+	b.mustRun(t, "tenants", "pause", "bolt")
+	id := b.commit(placed)
+	b.mustRun(t, "tenants", "resume", "bolt")
+	b.must(t, "POST", "/config/rollback", id)
+	id = b.commit(placed)
+	b.mustRun(t, "tenants", "resume", "acme")
+	contains(t, b.call("POST", "/config/rollback", id).text, "the pause in which acme got another place has ended")
+	contains(t, b.get("acme.app.test", ""), "private acme")
+}
+
+func TestFailedCutoverNamesChangedPlace(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "domains: {", `domains: {third: {tenant_range: "800-899"}, `, 1))
+	b.mustRun(t, "reload")
+	b.must(t, "POST", "/tenants", `{"name": "acme", "id": 1}`)
+	_, err := b.run(t, "move", "acme", "--to", "private", "--cutover", "--", "sh", "-c", `"$0" tenants set acme --domain third; false`, harness.Binary(t))
+	contains(t, fmt.Sprint(err), "its place or its hosts have changed meanwhile")
+}
