@@ -198,6 +198,8 @@ func TestLoginAtOtherSpellingOfHost(t *testing.T) {
 			known := strings.TrimSuffix(r.Host, ":80") == "app.test" && r.Header.Get("X-Forwarded-Host") == r.Host && r.Header.Get("X-Original-URL") == "http://"+r.Host+"/"
 			if known && strings.HasPrefix(r.Header.Get("X-Member"), "auth/") {
 				w.Header().Set("Alt-Svc", `h3=":9303"`)
+				w.Header().Set("Connection", "X-Hop, x-port")
+				w.Header().Set("X-Port", "9303")
 				w.WriteHeader(401)
 			}
 		}})

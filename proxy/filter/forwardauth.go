@@ -289,6 +289,7 @@ func (a *forwardAuth) digest(x *Exchange, named string) proof.Digest {
 	b = append(append(append(append(append(append(b, r.RawHost...), '\n'), named...), '\n'), x.CertSubject...), '\n')
 	if !a.CacheAllPaths {
 		b = append(append(append(append(b, r.Method...), ' '), r.Target...), '\n')
+		b = append(append(b, x.Path...), '\n') // an own host can get another target
 	}
 	for i := range r.Fields {
 		if f := &r.Fields[i]; !f.Drop && isOneOf(f.Name, a.CacheHeaders...) || f.IsProxyLogin() {
@@ -366,11 +367,12 @@ func (a *forwardAuth) refusal(x *Exchange, res *fasthttp.Response) *Reply {
 		reply.Body = bytes.Clone(res.Body())
 	}
 	res.Header.SetNoDefaultContentType(true)
+	ofConnection := strings.FieldsFunc(string(bytes.Join(res.Header.PeekAll("Connection"), []byte(","))), func(c rune) bool { return c == ',' || c == ' ' || c == '\t' })
 	for name, value := range res.Header.All() {
 		isOfBody := beginsWithOneOf(name, "content-")
 		if isOneOf(name, "set-cookie") {
 			reply.Header = append(reply.Header, [2]string{string(name), x.withRoute(value)})
-		} else if reply.Status == res.StatusCode() && !isOneOf(name, "date", "server", "alt-svc") && (reply.Body != nil || !isOfBody) {
+		} else if reply.Status == res.StatusCode() && !isOneOf(name, "date", "server", "alt-svc") && !isOneOf(name, ofConnection...) && (reply.Body != nil || !isOfBody) {
 			reply.Header = append(reply.Header, [2]string{string(name), string(value)})
 		}
 	}
