@@ -42,6 +42,25 @@ func (t *Table) TenantsAt(host, path string) (names []string, isServed bool) {
 	return h.identify.AllNames(&req), h.takesOwnHosts()
 }
 
+// TakesOwnHost reports whether the configuration has the own host of a tenant, and does not find this tenant at all its paths.
+func (t *Table) TakesOwnHost(own *tenant.OwnHost) bool {
+	if !t.NamesHost([]byte(own.Host)) {
+		return false
+	}
+	folders := []string{""}
+	for i := range own.Host {
+		if i == 0 || own.Host[i] == '.' {
+			for _, h := range t.folders[own.Host[i:]] {
+				folders = append(folders, h.Folder())
+			}
+		}
+	}
+	return t.IsAdminHost([]byte(own.Host)) || slices.ContainsFunc(folders, func(folder string) bool {
+		named, _ := t.TenantsAt(own.Host, folder)
+		return len(named) == 0 || named[0] != own.Tenant
+	})
+}
+
 // RulesAt returns those that find the tenant at a host, which can have a path; nil: no service is there.
 func (t *Table) RulesAt(target string) *tenant.Identifier {
 	host, path, _ := strings.Cut(target, "/")

@@ -35,6 +35,7 @@ type Explanation struct {
 	Client     netip.Addr // client address, from trusted proxies or the connection
 	Trusted    bool       // the connection comes from a trusted proxy
 	Host       string     // host name used for routing
+	Target     string     // of an own host; empty: it is none
 	Now        time.Time
 
 	// The response of Jetway if it would not forward the request. Status is 0 if
@@ -97,6 +98,9 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 		if e.Origin = r.added.Origin; !r.forwarding.Passes(r.added.Allows) {
 			e.Origin += "; its source ranges keep this client out"
 		}
+	}
+	if o := r.ownHost.OwnHost; o != nil {
+		e.Target = o.Target + o.Path
 	}
 	if f == unknownHost && !st.OnlyAdded && !r.filters.ChangesPath() && r.filters.NewHost() == nil {
 		e.ForbiddenHost = table.HostIgnoringRestrictions(&r.routing)

@@ -123,6 +123,9 @@ func (f *CSVFile) Set(name string, change func(*Entry)) error {
 // Remove removes a tenant.
 func (f *CSVFile) Remove(name string) error {
 	row := f.current(name)
+	if row == nil && slices.ContainsFunc(f.rows, func(r *csvRow) bool { return r.removed && strings.EqualFold(r.Name, name) }) {
+		return fmt.Errorf("cannot remove tenant %q: %w; it is removed already, and \"jetway status\" says if that change waits", strings.ToLower(name), ErrNotFound)
+	}
 	if row == nil {
 		return fmt.Errorf("cannot remove tenant %q: %w", strings.ToLower(name), f.notFound(name))
 	}

@@ -82,6 +82,8 @@ type ExplainedHost struct {
 	// Restricted is true if listeners or allow_from exclude this listener or
 	// client. The response is then the same as for an unknown host.
 	Restricted bool `json:"restricted,omitempty"`
+	// Target is that of an own host. Then the pattern matches this, not the name.
+	Target string `json:"target,omitempty"`
 }
 
 // ExplainedTenant is the tenant of the request.

@@ -54,7 +54,7 @@ func (s *Server) runOp(op *order.Op) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		c := s.callOf(r)
 		body, _ := r.Context().Value(bodyKey{}).(requestBody)
-		if c.Body = body.fields; body.ignored {
+		if c.Body, c.IsBodyIgnored = body.fields, body.ignored; body.ignored {
 			c.Note("the body was ignored, because it is not JSON")
 		}
 		if op.Method != http.MethodGet { // it can wait long for others, and must not keep the end of a cutover waiting

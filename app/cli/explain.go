@@ -202,7 +202,11 @@ func printRoute(say func(what, format string, args ...any), e *admin.Explanation
 		if h.Service != "" {
 			reach = " of service " + h.Service + reach
 		}
-		say("host", "%s matches %q%s", h.Name, h.Pattern, reach)
+		name := h.Name
+		if h.Target != "" {
+			name += " is an own host, whose target " + h.Target
+		}
+		say("host", "%s matches %q%s", name, h.Pattern, reach)
 	}
 	if e.Route != "" {
 		say("route", "%s", e.Route)

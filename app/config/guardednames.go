@@ -48,6 +48,29 @@ func (c *Config) GuardedNames() GuardedNames {
 	return all
 }
 
+// RouteByName describes a rule or a host pattern that chooses servers, and has a tenant in its path or Host; empty: there is none.
+func (c *Config) RouteByName(name string) string {
+	for i := range c.Clusters {
+		cl := &c.Clusters[i]
+		hasName := func(host, path string) bool {
+			return slices.ContainsFunc(c.identifyIn(cl.Service), func(r tenant.Rule) bool {
+				return (&nameGuard{host: host, path: strings.ToLower(path)}).cutName(&r) == name
+			})
+		}
+		for _, r := range c.filters[cl.Key].Rules {
+			if (r.Route.Portions() != nil || r.Route.SubDomain != "") && hasName(hostOfRule(&r), r.Match.Path+r.Match.Folder()) {
+				return "a rule of service " + cl.Service
+			}
+		}
+		for _, pattern := range cl.Hosts {
+			if at := strings.Index(pattern, "/"); at >= 0 && cl.HasDomain() && hasName("", pattern[at:]) {
+				return pattern
+			}
+		}
+	}
+	return ""
+}
+
 // GuardsDomainOf reports whether a domain that lists a plan keeps any clients out.
 func (c *Config) GuardsDomainOf(plan string) bool {
 	return slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool { return slices.Contains(cl.Plans, plan) && c.guardsOf(&cl) != nil })

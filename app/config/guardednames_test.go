@@ -20,6 +20,24 @@ services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"], rules: [
 	}
 }
 
+func TestRouteByName(t *testing.T) {
+	f := func(more, want string) {
+		t.Helper()
+		c, err := loadWith(t, `tenants: {identify: [{host: "{tenant}.a.test"}, {path: "/t/{tenant}/"}], directory: {file: tenants.csv}}
+services: {app: {domains: {web: {members: ["10.0.0.1:80"]}, vip: {tenant_range: "9", members: ["10.0.0.2:80"]}}, `+more+"}}\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.RouteByName("acme"); got != want || c.RouteByName("bolt") != "" {
+			t.Errorf("%s: %q", more, got)
+		}
+	}
+	f("hosts: [a.test, a.test/t/acme/reports]", "a.test/t/acme/reports")
+	f("hosts: [a.test], rules: [{path_prefix: /t/acme, domain: vip}]", "a rule of service app")
+	f(`hosts: ["*.a.test"], rules: [{headers: {Host: acme.a.test}, domain: vip}]`, "a rule of service app")
+	f("hosts: [a.test], rules: [{path_prefix: /t/acme, respond: 204}, {path_prefix: /acme, domain: vip}]", "")
+}
+
 func TestRenameLosesGuardedHost(t *testing.T) {
 	f := func(own, want string) {
 		t.Helper()

@@ -54,7 +54,7 @@ func (lb *loadBalancer) explain(q admin.ExplainRequest) (v admin.Explanation, er
 	if h == nil {
 		return v, nil
 	}
-	v.Host = &admin.ExplainedHost{Name: e.Host, Pattern: h.Pattern, Service: cmp.Or(h.Service, d.Service()), SubDomain: h.SubDomains, Restricted: e.ForbiddenHost != nil}
+	v.Host = &admin.ExplainedHost{Name: e.Host, Pattern: h.Pattern, Service: cmp.Or(h.Service, d.Service()), SubDomain: h.SubDomains, Restricted: e.ForbiddenHost != nil, Target: e.Target}
 	if d.Host == nil || d.Cluster != nil && !d.Cluster.Config.HasDomain() {
 		return v, nil
 	}

@@ -68,6 +68,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k.book.OnChange, k.book.HadName = k.onChange, k.hadName
 	k.book.Site.Store(new(cfg.Proxy.Site))
 	k.Name, k.Node, k.Log, k.State, k.Held = cfg.Name, lb.node, lb.log, k.state, k.held
+	k.RouteByName = func(name string) string { return lb.reloader.current.Load().RouteByName(name) }
 	k.GuardLostBy = func(old, next string) string { return lb.reloader.current.Load().GuardedNames().LostBy(old, next) }
 	k.HasFileChanged = func() bool { return lb.reloader.upgradesFile.Load() || lb.reloader.current.Load().HasFileChanged() }
 	k.Book, k.Stored = k.book, stored.New(k.Store, &lb.tenants.plans)

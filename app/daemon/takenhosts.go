@@ -60,12 +60,8 @@ func loserOf(t *balancer.Table, host string) string {
 	if !t.NamesHost([]byte(host)) {
 		return ""
 	}
-	own, _ := t.Tenants().ClaimedHost([]byte(host), 0, time.Now().UnixNano())
-	if own == nil {
-		return ""
+	if own, _ := t.Tenants().ClaimedHost([]byte(host), 0, time.Now().UnixNano()); own != nil && t.TakesOwnHost(own) {
+		return own.Tenant
 	}
-	if named, _ := t.TenantsAt(host, ""); len(named) > 0 && named[0] == own.Tenant {
-		return ""
-	}
-	return own.Tenant
+	return ""
 }

@@ -70,6 +70,8 @@ func (in *hostPath) claim(c *Call) (*hosts.Claim, error) {
 	switch claim, isKnown := c.Hosts.Directory.Claim(in.name()); {
 	case !isKnown:
 		return nil, Busy("the tenant directory is not available;")
+	case claim == nil && c.Router.Table().NamesHost([]byte(in.name())):
+		return nil, &Refusal{http.StatusNotFound, fmt.Errorf("tenant %s has no host %s: the configuration has that, and comes first", text.Quote(in.Tenant), text.Quote(in.Host))}
 	case claim == nil || claim.Tenant != name:
 		return nil, &Refusal{http.StatusNotFound, fmt.Errorf("tenant %s has no host %s", text.Quote(in.Tenant), text.Quote(in.Host))}
 	default:

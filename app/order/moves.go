@@ -3,6 +3,7 @@ package order
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -149,6 +150,9 @@ func moveTenant(c *Call, in *struct {
 	Force   bool          `query:"force" doc:"also if the new domain lacks a login or allow_from of the old one"`
 	DryRun
 }) (*MoveList, error) {
+	if in.To == "" && c.IsBodyIgnored {
+		return nil, &FieldError{"to", errors.New("to is missing, and the body is not JSON; to undo the move, send no body")}
+	}
 	var f tenant.Found
 	if err := c.Router.Table().Tenants().ResolveName(&f, in.Tenant, time.Now().UnixNano()); err != nil {
 		return nil, err

@@ -64,6 +64,8 @@ type Call struct {
 	Has   func(Param) bool
 	// Body has the fields that are only in the body.
 	Body map[string]json.RawMessage
+	// IsBodyIgnored: there is one, but it is not JSON.
+	IsBodyIgnored bool
 	// Status is that of a successful response; 0: 200. Headers are those of any response.
 	Status  int
 	Headers http.Header

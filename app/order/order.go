@@ -79,6 +79,8 @@ type Env struct {
 	HasFileChanged func() bool
 	// GuardLostBy returns a service in which a rename takes a tenant away from a guard; empty: there is none. It can be nil.
 	GuardLostBy func(old, next string) (service string)
+	// RouteByName is config.Config.RouteByName. It can be nil.
+	RouteByName func(name string) string
 	// Held returns the held requests of this load balancer and its peers, by tenant.
 	Held func(context.Context) map[string]int
 	// DirectoryConfig says where the tenants are.

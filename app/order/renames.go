@@ -81,6 +81,16 @@ func (e *Env) withNamesOfToday(list []release.Status) []release.Status {
 	return list
 }
 
+// noteRouteOf says that the configuration still chooses servers by the name that a tenant has given up.
+func (c *Call) noteRouteOf(name string) {
+	if c.RouteByName == nil {
+		return
+	}
+	if route := c.RouteByName(name); route != "" {
+		c.Note(fmt.Sprintf("%s still chooses servers by the name %s, which counts for any tenant that gets it", route, name))
+	}
+}
+
 // checkGuardsFollow refuses a rename that would take a tenant away from a rule with a login or allow_from.
 func (e *Env) checkGuardsFollow(old, next string) error {
 	if old == next || e.GuardLostBy == nil {

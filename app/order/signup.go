@@ -379,6 +379,8 @@ func changeTenant(c *Call, in *struct {
 	if v.Name != before.Name {
 		if address, _ := table.AddressLostBy(before.Name, v.Name); address != "" {
 			c.Note("the tenant leaves the servers of " + address + ", because the configuration has no such host for its new name")
+		} else {
+			c.noteRouteOf(before.Name)
 		}
 	}
 	for _, old := range before.Hosts {
@@ -489,6 +491,8 @@ func (c *Call) deleteStored(in *aTenant, id tenant.ID) (*DeletedTenant, error) {
 		c.Note(fmt.Sprintf("the configuration still lists the name %s in %s, which counts for any tenant that gets it", name, where))
 	} else if address, isMeant := c.Router.Table().AddressLostBy(name, balancer.UsualName); isMeant {
 		c.Note(fmt.Sprintf("the configuration still has the host %s, which counts for any tenant that gets the name %s", address, name))
+	} else {
+		c.noteRouteOf(name)
 	}
 	c.auditDeletion(name, int64(t.ID))
 	return &DeletedTenant{Tenant: name, ID: int64(t.ID)}, nil

@@ -39,7 +39,10 @@ func putHost(c *Call, in *struct {
 	had := false
 	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
 		had = hasHost(t, in.Host)
-		_, err := c.setHost(t, Host{in.Host, in.Target}, true)
+		host, err := c.setHost(t, Host{in.Host, in.Target}, true)
+		if _, owner := c.Stored.Hosts.Get([]byte(host)); err == nil && had && owner != 0 && owner != t.ID { // it has lost a conflict
+			return &stored.TakenError{Kind: "host", Value: host, Owner: c.Stored.WithID(owner).Name}
+		}
 		if _, is := errors.AsType[targetError](err); is {
 			return inField("target", err)
 		}

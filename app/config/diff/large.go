@@ -131,7 +131,7 @@ func TakenOwnHosts(old, next *config.Config, ownHosts iter.Seq[string]) []string
 	if slices.Sort(taken); taken == nil {
 		return nil
 	}
-	return []string{"the configuration takes own hosts from their tenants, whose states, limits and bills then do not count there: " + fewOf(taken)}
+	return []string{"the configuration takes own hosts from their tenants, whose states, limits and bills then may not count there: " + fewOf(taken)}
 }
 
 // hostNames returns the names in the host patterns, with a wildcard as ".example.com".

@@ -294,7 +294,9 @@ func (d *Changes) compareOwnHosts(before, after *Side) {
 	var lost []string
 	were, are, next := clustersByKey(before.cfg), clustersByKey(after.cfg), after.List.Hosts(before.List.Hosts(nil))
 	for old := range cmp.Or(before.List.Hosts(nil), next).All() { // a running Jetway tells only those of the store
-		if own := next.Find(old.Host); before.serves(old, were) && (own == nil || own.Tenant != old.Tenant || !after.serves(own, are)) {
+		own := next.Find(old.Host)
+		isTaken := own != nil && after.table.TakesOwnHost(own) && !before.table.TakesOwnHost(old) // also from an inactive tenant
+		if isTaken || before.serves(old, were) && (own == nil || own.Tenant != old.Tenant || !after.serves(own, are)) {
 			lost = append(lost, old.Host+" of "+old.Tenant)
 		}
 	}
@@ -313,7 +315,10 @@ func (s *Side) serves(own *tenant.OwnHost, clusters map[balancer.ClusterID]*bala
 	r.Owner, r.SentPath = own.Tenant, []byte("/")
 	var d balancer.RoutingDecision
 	s.table.Route(&r, &d)
-	if d.Cluster == nil || s.table.NamesHost([]byte(own.Host)) {
+	if s.table.NamesHost([]byte(own.Host)) {
+		return !s.table.TakesOwnHost(own)
+	}
+	if d.Cluster == nil {
 		return false
 	}
 	c := clusters[d.Cluster.Config.Key]

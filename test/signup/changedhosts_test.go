@@ -1,0 +1,70 @@
+package signup
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"jetway/test/harness"
+)
+
+func TestConsentEndsWithTargetOfHost(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	login := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.Header.Get("X-Forwarded-Routed-Uri"), "/site") {
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	defer login.Close()
+	b := start(t, 1, options{})[0]
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "domains: {", fmt.Sprintf("forward_auth: {url: %q, cache: 1h}, domains: {", login.URL), 1))
+	b.mustRun(t, "reload")
+	b.mustRun(t, "tenants", "add", "acme", "--hosts", "www.acme.test=acme.app.test/site")
+	contains(t, b.get("www.acme.test", ""), "shared acme")
+	b.mustRun(t, "tenants", "set", "acme", "--hosts", "www.acme.test=acme.app.test/admin")
+	contains(t, b.get("www.acme.test", ""), "403")
+}
+
+// TestOwnHostBelowNewWildcard: it is only lost where the new service does not find its tenant.
+func TestOwnHostBelowNewWildcard(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.mustRun(t, "tenants", "add", "acme", "--hosts", "acme.eu.test=acme.app.test")
+	f := func(more string, isTaken bool) {
+		t.Helper()
+		b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "services:\n",
+			"services:\n  eu: {hosts: ['*.eu.test'], members: [127.0.0.1:1], identify: [{host: '{tenant}.eu.test'}]}\n"+more, 1))
+		b.mustRun(t, "reload")
+		if status := b.must(t, "GET", "/overview", "").text; strings.Contains(status, "takes the own host acme.eu.test from tenant acme") != isTaken {
+			t.Errorf("with %q: %s", more, status)
+		}
+	}
+	f("", false)
+	f("  api: {hosts: ['*.eu.test/api'], members: [127.0.0.1:1], identify: []}\n", true)
+	contains(t, b.call("POST", "/tenants/acme/hosts/acme.eu.test/check", "").Error, "the configuration has that")
+}
+
+func TestFreedNameKeepsItsRule(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "domains: {", "rules: [{headers: {Host: acme.app.test}, domain: private}], domains: {", 1))
+	b.mustRun(t, "reload")
+	const note = "still chooses servers by the name acme"
+	b.mustRun(t, "tenants", "add", "acme")
+	contains(t, b.must(t, "PATCH", "/tenants/acme", `{"name": "zed"}`).text, note)
+	b.mustRun(t, "tenants", "add", "acme")
+	contains(t, b.must(t, "DELETE", "/tenants/acme", "").text, note)
+}
+
+func TestExplainNamesTargetOfOwnHost(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.mustRun(t, "tenants", "add", "acme", "--hosts", "www.acme.test=acme.app.test/site")
+	contains(t, b.mustRun(t, "explain", "GET", "http://www.acme.test/"), "is an own host, whose target acme.app.test/site matches")
+}
