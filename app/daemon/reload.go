@@ -94,6 +94,15 @@ func newReloader(cfg *config.Config, files *files.Watcher, log zerolog.Logger) *
 	return r
 }
 
+// noteFallback reports why the process has started with the previous configuration, until the first reload does.
+func (r *reloader) noteFallback(why error) {
+	result := &admin.Reload{Time: time.Now(), Error: why.Error()}
+	if _, isLarge := errors.AsType[largeChange](why); isLarge {
+		result.OK, result.Error, result.PendingChange = true, "", why.Error()
+	}
+	r.lastResult.Store(result)
+}
+
 // Run reloads the configuration when hangup receives a request or a file has
 // changed, until ctx ends.
 func (r *reloader) Run(ctx context.Context) error {

@@ -99,6 +99,7 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 	}
 	if problem != nil {
 		lb.tenants.awaitPlansOfFile(cfg)
+		lb.reloader.noteFallback(problem)
 	}
 	if isFileMeant {
 		lb.reloader.ofStart, _ = loadNext(cfg) // the reloader reports the error

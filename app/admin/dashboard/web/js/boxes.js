@@ -11,7 +11,8 @@ const number = text => el('span', {class: 'n'}, text);
 export function balancerBox(b, v) {
   const known = v.balancers.some(o => o.activeKnown);
   const busy = b.active || (!known && (b.requests > 0 || (b.self && !v.total.requests)));
-  const refuses = b.requests > v.total.requests / 2 && v.refused > 1 && el('em', {}, `, refuses ${rate(v.refused)}`);
+  const refuses = b.requests > v.total.requests / 2 && v.refused > 1 &&
+    el('em', {}, `, ${b.requests < v.total.requests * 0.99 ? 'all refuse' : 'refuses'} ${rate(v.refused)}`);
   return el(
     'button',
     {class: 'gate' + (busy ? ' active' : '') + (b.ok ? '' : ' off'), 'data-pick': 'balancer ' + b.name},
