@@ -16,7 +16,7 @@ type HealthConfig struct {
 	Service string `key:"service"`
 	// type http: path with query
 	Path string `key:"path" is:"URL path" query:"named" default:"/"`
-	// type http: the Host header; empty: the member's address
+	// type http: the Host header; empty: the member's IP address and port, also if it is listed by name
 	Host string `key:"host" is:"host"`
 	// type http: good status codes, such as 200-299,404
 	ExpectedStatus []StatusRange `key:"status" is:"status codes" default:"200-399"`
@@ -24,7 +24,9 @@ type HealthConfig struct {
 	ExpectedText string `key:"body"`
 	// time between two checks of a member, plus or minus a tenth
 	Interval time.Duration `key:"interval" default:"2s" min:"50ms" max:"1h"`
-	// for one check
+	// for one check.
+	// After a start or upgrade, a member that was down gets requests after one good check, or after 1 s without a result. Only one that hangs
+	// stays down through an upgrade, until `rise` checks have passed
 	Timeout time.Duration `key:"timeout" default:"1s" min:"50ms" max:"1h"`
 	// failed checks in a row until Jetway stops using a member
 	Fall int `key:"fall" default:"3" min:"1" max:"100"`

@@ -21,7 +21,8 @@ type Member struct {
 	// one or more names, separated by commas
 	SubDomains []string `key:"sub_domain" is:"names" default:"worker" json:"SubDomains"`
 	// IP address or host name, without port; a name becomes one member per address, and Jetway resolves it regularly;
-	// only for static members: `unix:` and the path of a socket, which needs no port
+	// only for static members: `unix:` and the path of a socket, which needs no port.
+	// The counters of a name begin anew when it gets a second address
 	Host string `key:"host,required" is:"host or socket" json:"Host"`
 	// for plain HTTP
 	HTTP uint16 `key:"http,optional" json:"HTTP"`
@@ -35,7 +36,8 @@ type Member struct {
 	// 0: it does not say
 	Capacity int `key:"capacity" max:"1000000" json:"Capacity,omitempty"` // up to MaxCapacity
 	// true: it gets requests only if the other members cannot carry the load, see
-	// [members](membership.md#backup-members)
+	// [members](membership.md#backup-members).
+	// It fades out only if it got requests during the outage
 	Backup bool `key:"backup" json:"Backup"`
 	// such as an availability zone or a rack; Jetway prefers members in its own zone, see
 	// [balancing](balancing.md#zones)

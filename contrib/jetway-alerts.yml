@@ -83,7 +83,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.domain }}: one request in a hundred takes more than 5 s"
-          description: "Compare jetway_request_duration_seconds with the t_response of the access log."
+          description: "Compare jetway_request_duration_seconds with the t_response of the access log. Event streams and long polls count with their whole duration."
       - alert: JetwayDirectoryDown
         expr: jetway_directory_up == 0
         for: 2m

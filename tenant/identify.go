@@ -9,7 +9,8 @@ import (
 // Rule is one place in a request that can have the tenant's name. Exactly one
 // field must be set.
 type Rule struct {
-	// fixed segments, then `{tenant}`; with `**` at the beginning it matches anywhere in the path
+	// fixed segments, then `{tenant}`; with `**` at the beginning it matches anywhere in the path.
+	// A path in `rules` reserves no name, so refuse names such as `admin` in your own sign-up
 	Path string `key:"path,optional" is:"path pattern"`
 	// such as `{tenant}.apps.example.com`, where the tenant can be several labels
 	Host string `key:"host,optional"`
@@ -23,7 +24,8 @@ type Rule struct {
 	JWT *JWT `key:"jwt"`
 	// an [API key](credentials.md#api-keys) that the directory knows
 	APIKey *APIKey `key:"api_key"`
-	// a part of the client's verified [certificate](credentials.md#client-certificates)
+	// a part of the client's verified [certificate](credentials.md#client-certificates).
+	// The 401 for one that names no tenant does not show its subject
 	ClientCert *ClientCert `key:"client_cert"`
 }
 

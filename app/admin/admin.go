@@ -78,7 +78,9 @@ type Config struct {
 	// required
 	ClientCAFile string `key:"tls.client_ca_file" is:"file" check:"certificates"`
 	// lines of `TOKEN`, `NAME TOKEN` or `NAME TOKEN read`, see `jetway keygen admin`; empty: operators use the admin
-	// socket
+	// socket.
+	// A line that begins with `#`, or with `; ` or `// `, is a comment. A divider or an e-mail address is ignored with a warning; other words of
+	// 16 bytes or more count as a token, with a warning
 	TokenFile string `key:"token_file" is:"file" check:"tokens"`
 	// the admin socket, through which operators on this machine use the API; empty: /run/jetway-NAME.sock, or a folder
 	// of the user of Jetway, see [who can use it](admin-api.md#who-can-use-it); set it for commands of other users, or of a unit with its own `RuntimeDirectory`

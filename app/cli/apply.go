@@ -53,7 +53,10 @@ If a command such as "jetway tenants add" has changed the file of a load balance
 and the new file lacks that change, nothing changes either, unless you add --force.
 
 If a value must differ between load balancers, such as loadbalancer.name, take
-it from the environment: name: ${JETWAY_NAME}.`,
+it from the environment: name: ${JETWAY_NAME}.
+
+A load balancer refuses to go back if that would undo an order. It notices
+stored tenants that would lose a plan or domain only if their number has grown.`,
 		Example: `  jetway apply -c new.conf --admin 127.0.0.1:9280
   jetway apply -c new.conf --dry-run -o json
   jetway apply -c new.conf --admin https://lb1:9280 --also https://lb2:9280 --ca ops.pem --token-file ops.token`,

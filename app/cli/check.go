@@ -37,7 +37,8 @@ a login, a bill or an own host. It changes nothing. Moves ignore logins, and hav
 a line for each way to name a tenant. A renamed host or tenant counts as a new
 one. A file of users in another folder counts as a changed login. It misses the
 cost of a rule whose path goes to another service, and orders that would end;
-"jetway apply --dry-run" finds the latter.
+"jetway apply --dry-run" finds the latter. It does not see the own hosts in a
+database or service.
 
 Exit codes: 0 the file is valid, 1 it is not, or more tenants would move than
 --max-moved-tenants allows, 2 the command line is wrong.`,

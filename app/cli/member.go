@@ -47,6 +47,8 @@ With --check, it announces the application only when it is healthy, and
 announces it as draining while it is not. To drain the member yourself, create
 the file that --drain-file names. To use the member again, remove the file.
 
+The check refuses some malformed responses that load balancers accept.
+
 Instead of flags you can use a file (--file). The command reads the file again
 when it changes and on SIGHUP. Only changes of gossip, installation, state_dir
 and node need a restart. Unless you set node, it changes with id and domain, or

@@ -29,7 +29,10 @@ sessions begin there, and existing ones stay in the old domain until they end.
 
 With --steps, Jetway compares the errors and times of each tenant with its own
 before. It advances by itself, and goes back by itself if they get worse or the
-new domain has no member. Without, you advance, finish or abort the release.`,
+new domain has no member. Without, you advance, finish or abort the release.
+
+It goes back to an empty elastic domain without testing whether its members can
+start.`,
 		`  jetway release start shop --to shop-v2 --steps 1,10,50,100 --every 10m --wait
   jetway release start shop --to shop-v2 --tenants acme.com --plans free --percent 5 --dry-run`,
 		func(f *pflag.FlagSet) {
@@ -140,7 +143,7 @@ func releaseOrder(verb, short, long, example string, flags func(*pflag.FlagSet))
 func releaseStatus() *cobra.Command {
 	var output outputFormat
 	var wait bool
-	c := &cobra.Command{Use: "status [SERVICE]", Short: "Show releases, with old beside new", Long: "Shows the last release of each service, with the figures of its current step.",
+	c := &cobra.Command{Use: "status [SERVICE]", Short: "Show releases, with old beside new", Long: "Shows the last release of each service, with the figures of its current step.\n\nThe time of its reason is that of the last change, which can be later.",
 		Example: "  jetway release status\n  jetway release status shop --wait"}
 	cl := clientFlags(c)
 	outputFlag(c, &output)

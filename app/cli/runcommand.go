@@ -27,7 +27,8 @@ Signals:
   SIGQUIT          end at once with a dump of all stacks, unlike nginx
 
 Exit codes: 0 clean stop, 1 it could not start or cut off requests at the stop,
-2 the command line is wrong or a second signal came.`,
+2 the command line is wrong or a second signal came. What an old process cuts
+off after an upgrade does not count.`,
 		Example: `  jetway run
   jetway run -c new.conf --log-format json`,
 		Args: noArguments,

@@ -28,7 +28,9 @@ func statusCommand() *cobra.Command {
 		Long: `Shows the state, listeners, configuration and domains of a running Jetway.
 
 If something is wrong, the first lines say what, the worst problem first. Each
-names the command that shows more.`,
+names the command that shows more.
+
+Times without a zone are local. An expired certificate can be named twice.`,
 		Example: `  jetway status
   jetway status --admin 127.0.0.1:9281 -o json`,
 		Args: noArguments,

@@ -23,7 +23,10 @@ this name, such as a plan or a password.
 
 In a CSV file its line stays as a comment, so that no other tenant gets its ID.
 If Jetway does not run, it deletes the rest at its start. From a YAML file, a
-database or a service, remove the tenant first; then Jetway must run.`,
+database or a service, remove the tenant first; then Jetway must run.
+
+With a database or service, do this before another tenant gets the name. Later
+it is refused.`,
 		Example: "  jetway tenants remove acme.com"}
 	editsTenants(c, requireTenantName, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
 		err := f.Delete(args[0], time.Now())

@@ -36,7 +36,9 @@ no numbers and fails, unless you give --partial. If the configuration has a
 database, no load balancer has to run.
 
 "-o records" prints the records themselves, as JSON lines. Those of a period that
-is not over have no id yet.`,
+is not over have no id yet.
+
+In CSV, the text IDs -x and '-x look the same.`,
 		Example: `  jetway usage
   jetway usage --from 2026-03 --to 2026-03 -o csv > march.csv
   jetway usage --from 2026-03-30 --to 2026-03-31 --tenant acme.com`,

@@ -7,7 +7,8 @@ import (
 
 // Config says how Jetway looks after the own hosts of tenants.
 type Config struct {
-	// true: Jetway checks the DNS records of each host, and orders its certificate before the first visitor comes
+	// true: Jetway checks the DNS records of each host, and orders its certificate before the first visitor comes.
+	// Deleting a host's former tenant during a partition can remove the certificate of its new tenant
 	Check bool `key:"check,optional" missing:"true with proof, and for tenants in the store if there are acme and no sites"`
 	// true: a host serves only after its DNS has [proved](hosts.md#proof) that it is the tenant's
 	Proof bool `key:"proof"`

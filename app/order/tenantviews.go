@@ -166,7 +166,10 @@ func tenantCommands(state, pause, resume, refresh, keep, drop *Op) []Command {
   suspended     all requests get 403
 
 Browsers get a page with the message. Requests in flight and open WebSockets go
-on. If the directory has a stricter state, that one counts.`,
+on. If the directory has a stricter state, that one counts.
+
+A state counts only for requests in which the service finds the tenant. Lists
+show the state for all services, even if each service has its own.`,
 			Example: "  jetway tenants state acme suspended --status 402 --message \"Please pay your invoice.\"\n  jetway tenants state acme active",
 			Check: func(args []string) error {
 				if len(args) != 2 || args[1] == "" {
@@ -190,7 +193,9 @@ only when every load balancer, at every site, has none in flight. If one is
 silent, it fails.
 
 The pause lasts until "jetway tenants resume", also across restarts. Requests that
-wait longer than tenants.pause.time get 503.`,
+wait longer than tenants.pause.time get 503.
+
+A client of the API that closes its sending side ends the wait, and gets 409.`,
 			Example: "  jetway tenants pause acme && ./migrate acme; jetway tenants resume acme"},
 		{Below: "tenants", Use: "resume NAME", Op: resume, Args: name, Check: CheckTenantName, Print: is("is resumed"),
 			Short: "End the pause of a tenant",
@@ -199,7 +204,8 @@ route the held requests anew. It fails if one cannot, or if they would send them
 to different domains.
 
 It also cancels a cutover whose command was killed. Then every load balancer must
-answer, because one of them could have finished it.`,
+answer, because one of them could have finished it. With --without, the cancel
+wins even if that one has, so find out first where the data is.`,
 			Example: "  jetway tenants resume acme"},
 		{Below: "tenants", Use: "refresh NAME", Op: refresh, Args: name, Check: CheckTenantName, Print: is("is up to date"),
 			Short: "Look a tenant up in the directory again",

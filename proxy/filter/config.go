@@ -40,7 +40,8 @@ type Config struct {
 	// members must repeat their `Vary` in a 304, because Jetway adds its own. Jetway marks ETags, and removes the mark from `If-Match` only where the same
 	// encoding is on, so include the methods that write. HEAD gets the headers of the plain response, unless it is cached
 	Compress *Compress `key:"compress" short:"encodings"`
-	// HTML that browsers get for errors, see [pages](routing.md#error-pages); a single value stands for file
+	// HTML that browsers get for errors, see [pages](routing.md#error-pages); a single value stands for file.
+	// At an own host, a malformed request gets the plain page
 	Pages *Pages `key:"pages" short:"file" also:"no host"`
 	// how long browsers must use only HTTPS for these hosts, such as 1y; Jetway sends Strict-Transport-Security over
 	// HTTPS, unless the member has sent its own, or Jetway refuses the request before it knows the service; 0s: not sent
@@ -52,9 +53,11 @@ type Config struct {
 	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,
 	// `{host}`, `{scheme}`, `{request_id}` and [more](routing.md#headers)
 	RequestHeaders RequestHeaders `key:"request_headers,optional" is:"header changes"`
-	// Jetway responds with a [redirect](routing.md#redirects); a single value is the `url`
+	// Jetway responds with a [redirect](routing.md#redirects); a single value is the `url`.
+	// It drops a `?` that nothing follows
 	Redirect *Redirect `key:"redirect_to" short:"url" whole:"respond"`
-	// Jetway sends a [fixed response](routing.md#fixed-responses); a single value is the `status`
+	// Jetway sends a [fixed response](routing.md#fixed-responses); a single value is the `status`.
+	// Its requests count as load, and so wake an empty elastic cluster
 	Respond *Respond `key:"respond" short:"status" whole:"redirect_to"`
 	// members get [another path or Host](routing.md#changed-paths); parameters of `Link`, such as `imagesrcset`, are not translated
 	URLRewrite *URLRewrite `key:"url_rewrite" whole:""`

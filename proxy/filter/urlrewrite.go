@@ -60,7 +60,8 @@ func (x *Exchange) matchedPrefix() string {
 // URLRewrite changes the path and the Host that members get.
 type URLRewrite struct {
 	Path NewPath `key:",inline"`
-	// the `Host` that members get; it can have a port. If `identify` finds another tenant in it, the request gets 400
+	// the `Host` that members get; it can have a port. If `identify` finds another tenant in it, the request gets 400.
+	// With `localhost` and no port, Jetway also rewrites redirects that are meant for the client's machine
 	Hostname string `key:"hostname,optional" is:"Host header" missing:"that of the request"`
 }
 
