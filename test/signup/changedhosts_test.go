@@ -68,3 +68,35 @@ func TestExplainNamesTargetOfOwnHost(t *testing.T) {
 	b.mustRun(t, "tenants", "add", "acme", "--hosts", "www.acme.test=acme.app.test/site")
 	contains(t, b.mustRun(t, "explain", "GET", "http://www.acme.test/"), "is an own host, whose target acme.app.test/site matches")
 }
+
+// TestLoserOfHostIsTold: both tenants have got it while their load balancers could not reach each other.
+func TestLoserOfHostIsTold(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	all, names := start(t, 2, options{}), []string{"acme", "bolt"}
+	link := func(state harness.Link) { all[0].toPeer.Set(state); all[1].toPeer.Set(state) }
+	for _, name := range names {
+		all[0].mustRun(t, "tenants", "add", name)
+	}
+	link(harness.Closed)
+	for i, name := range names {
+		harness.Eventually(t, name+" gets the host", func() bool { return all[i].call("PUT", "/tenants/"+name+"/hosts/shop.test", "").status/100 == 2 })
+	}
+	link(harness.Open)
+	settle(t, all...)
+	owner := all[0].get("shop.test", "")
+	for _, name := range names {
+		if r := all[0].call("PUT", "/tenants/"+name+"/hosts/shop.test", ""); (r.status == 409) == strings.Contains(owner, name) {
+			t.Errorf("the host leads to %q, and %s gets %d", owner, name, r.status)
+		}
+	}
+}
+
+func TestCheckNamesTakenHostOfInactiveTenant(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.must(t, "POST", "/tenants", `{"name": "acme", "active": false, "hosts": [{"host": "shop.test"}]}`)
+	b.WriteFile(t, "new.conf", strings.Replace(b.conf, "services:\n", "services:\n  shop: {hosts: [shop.test], members: [127.0.0.1:1]}\n", 1))
+	contains(t, b.mustRun(t, "check", "-c", "new.conf", "--against", "live"), "no longer reach their tenant: shop.test of acme")
+}

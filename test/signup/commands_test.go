@@ -305,3 +305,24 @@ func TestCommandWithoutVariable(t *testing.T) {
 		}
 	}
 }
+
+func TestMisspelledFormUndoesNoMove(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1)[0]
+	b.mustRun(t, "move", "acme", "--to", "private")
+	contains(t, b.call("POST", "/tenants/acme/move", "too=shared", "Content-Type", "application/x-www-form-urlencoded").Error, "to is missing")
+	contains(t, b.get("acme.app.test", ""), "private acme")
+}
+
+func TestRepeatedRemovalSuggestsNoOtherTenant(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1)[0]
+	b.mustRun(t, "tenants", "add", "acme1")
+	b.mustRun(t, "tenants", "remove", "acme1")
+	_, err := b.run(t, "tenants", "remove", "acme1")
+	if said := fmt.Sprint(err); !strings.Contains(said, "removed already") || strings.Contains(said, "did you mean") {
+		t.Error(said)
+	}
+}

@@ -273,7 +273,7 @@ func TestStatusKnowsTheDomainsOfStoredTenants(t *testing.T) {
 func TestListedPlanStays(t *testing.T) {
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
-	b.mustRun(t, "tenants", "add", "vip")
+	contains(t, b.must(t, "POST", "/tenants", `{"name": "vip", "plan": "small"}`).text, "the plan listed stays in effect")
 	contains(t, b.mustRun(t, "tenants", "set", "vip", "--plan", "gold", "-o", "json"), "the plan listed stays in effect")
 }
 
