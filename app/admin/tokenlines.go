@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"jetway/app/order"
 	"jetway/internal/problem"
@@ -80,23 +83,18 @@ func TokenNotes(text string) (notes []error) {
 			note(whyNoToken(words) + ", so that line is ignored")
 		case isWords(secretOf(words)):
 			note("plain words, which count as a token")
-		case strings.HasPrefix(words[0], ";") && !isWords(words[0]):
-			note(`a token that begins with ";", and still counts`)
+		case words[0][0] == ';' || strings.HasPrefix(words[0], "//") && len(words[0]) != 44: // that of "jetway keygen"
+			note("a token that begins like a comment, and still counts")
 		}
 	}
 	return notes
 }
 
-// wordsOf returns those of a line without its comment. A token can begin like one, so only "#" hides a single word.
+// wordsOf returns those of a line; none for a comment. A token can begin like one, so only "#" hides a single word.
 func wordsOf(line string) []string {
 	words := strings.Fields(line)
-	switch {
-	case len(words) == 0 || words[0][0] == '#':
+	if len(words) == 0 || words[0][0] == '#' || len(words) > 1 && (words[0][0] == ';' || strings.HasPrefix(words[0], "//")) {
 		return nil
-	case len(words) > 1 && (words[0][0] == ';' || strings.HasPrefix(words[0], "//") && !isRandom(words[0])):
-		return nil
-	case len(words) > 1 && words[1][0] == '#' && isRandom(words[0]) && !isRandom(words[1]):
-		return words[:1]
 	}
 	return words
 }
@@ -106,24 +104,40 @@ func secretOf(words []string) string { return words[min(len(words), 2)-1] }
 // whyNoToken names what anyone can guess, and so must let nobody in; empty: it can be a token.
 func whyNoToken(words []string) string {
 	switch secret := secretOf(words); {
-	case strings.Trim(secret, "-=_*+~/.:;#") == "":
+	case !strings.ContainsFunc(secret, isLetterOrDigit):
 		return "a divider"
-	case strings.Contains(secret, "@") && strings.Contains(secret[strings.Index(secret, "@"):], ".") && isWords(secret):
+	case regexp.MustCompile(`[\pL\d]@([\pL\d-]+\.)+(\p{Ll}{2,}|\p{Lu}{2,})[>)\]"',;:.]*$`).MatchString(secret):
 		return "an e-mail address in place of a token"
-	case len(words) > 1 && isRandom(words[0]) && isWords(secret):
+	case len(words) > 1 && isGenerated(words[0]) && isWords(secret):
 		return "a token before its name"
 	}
 	return ""
 }
 
-// isWords reports whether a text has only words, short numbers and signs between them.
-func isWords(s string) bool {
-	word := `([A-Z]?[a-z]{1,24}|[A-Z]{1,24}|[0-9]{1,4})[0-9]{0,2}`
-	return regexp.MustCompile(`^[-_.@#:=*;/]*` + word + `([-_.@:=*+/]+` + word + `)*[-_.:=*]*$`).MatchString(s)
+func isLetterOrDigit(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
+
+// isGenerated reports whether a text has the form of "jetway keygen", "openssl rand" or "uuidgen".
+func isGenerated(s string) bool {
+	return regexp.MustCompile(`^([A-Za-z0-9+/]{22,}=+|[0-9a-fA-F-]{32,})$`).MatchString(s)
 }
 
-// isRandom reports whether a word is like one that a program has made.
-func isRandom(s string) bool { return len(s) >= 32 && !isWords(s) && !strings.Contains(s, "@") }
+// isWords reports whether most of a text can be spoken, or repeats a few characters. Random texts rarely are so, and get only a warning.
+func isWords(s string) bool {
+	spoken, all, kinds := 0, 0, map[rune]bool{}
+	for _, r := range s {
+		if kinds[r] = true; isLetterOrDigit(r) {
+			all++
+		}
+	}
+	for _, word := range regexp.MustCompile(`\p{Lu}?\p{Ll}{2,}|\p{Lu}{3,}|\p{Lo}+`).FindAllString(s, -1) {
+		size := utf8.RuneCountInString(word)
+		consonants := regexp.MustCompile(`(?i)[b-df-hj-np-tv-xz]+`).FindAllString(word, -1)
+		if size >= 3 && 4*len(strings.Join(consonants, "")) <= 3*size && !slices.ContainsFunc(consonants, func(run string) bool { return len(run) > 4 }) || word[0] >= utf8.RuneSelf {
+			spoken += size
+		}
+	}
+	return !isGenerated(s) && (len(kinds) <= 4 || 10*spoken >= 7*all)
+}
 
 // isOfFailedTemplate reports whether a line has a variable in place of its token, or only a name and the blank after it.
 func isOfFailedTemplate(line, secret string, words int) bool {

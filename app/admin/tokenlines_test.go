@@ -3,6 +3,7 @@ package admin
 import (
 	"crypto/sha256"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 )
@@ -38,16 +39,45 @@ func TestTextBesideTokens(t *testing.T) {
 	f("ann.smith@example.com "+ann, "", ann)
 	f("ann.smith@example.com #k7Qx2mP9vR4tW8zB1n", "", "#k7Qx2mP9vR4tW8zB1n")
 	f("ann.smith@platform.operations.example.com #k7Qx2mP9vR4tW8zB1n", "", "#k7Qx2mP9vR4tW8zB1n")
-	f(ann+" #ann.smith@example.com", "", ann)
-	f(ann+" # of Ann, since May", "", ann)
+	f("//github-actions-deploy-k8s-production "+ann, "")
+	f("//"+ann, "still counts", "//"+ann)
 	f("; "+ann+"\n;ann "+ann+" read\n//ann "+ann+"\n// "+ann+"\n#"+ann, "")
 	f(";"+ann, "still counts", ";"+ann)
-	f("--------------------", "line 1 a divider")
-	f("Ann.Smith2@example.co.uk", "e-mail address")
-	f("Owner: ann.smith@example.com", "e-mail address")
+	for _, sign := range "-─>%" {
+		f(strings.Repeat(string(sign), 20), "line 1 a divider")
+	}
+	for _, line := range []string{"Ann.Smith2@example.co.uk", "Ann <AnnSmith@example.com>", "ops@k8s.example.com", "Owner: ANN@EXAMPLE.COM,", ann + " #ann.smith@example.com"} {
+		f(line, "e-mail address")
+	}
 	f(ann+" deploy-production", "before its name")
+	for _, title := range []string{"[production-operators]", "ProductionOperators:", "github-actions-deploy-k8s-production", "Zugänge_für_Betreiber", "xxxxxxxxxxxxxxxx", "管理者のトークン"} {
+		f(title, "plain words", title)
+	}
 	f("Jetway administrator-tokens", "plain words", "administrator-tokens")
 	if _, err := ParseTokens("ann.smith@example.com\n"); !strings.Contains(fmt.Sprint(err), "e-mail address") {
 		t.Error(err)
+	}
+}
+
+// TestRandomTokensCount: none may be ignored, and few get a warning.
+func TestRandomTokensCount(t *testing.T) {
+	const lower, digits, rounds = "abcdefghijklmnopqrstuvwxyz", "0123456789", 100
+	random, letters := rand.New(rand.NewPCG(1, 2)), lower+strings.ToUpper(lower)
+	for _, alphabet := range []string{digits + "abcdef", lower + digits, letters + digits, letters + digits + "-_", letters + digits + "!#%&()*+,-./:;<=>?@[]^_{|}~"} {
+		warned := 0
+		for range rounds {
+			token := make([]byte, 32)
+			for i := range token {
+				token[i] = alphabet[random.IntN(len(alphabet))]
+			}
+			if line := "ann " + string(token); FirstToken(line) != string(token) {
+				t.Errorf("%s is ignored", token)
+			} else if TokenNotes(line) != nil {
+				warned++
+			}
+		}
+		if warned > rounds/20 {
+			t.Errorf("%d tokens of %q get a warning", warned, alphabet)
+		}
 	}
 }
