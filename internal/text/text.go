@@ -119,17 +119,17 @@ func Decode(saved string) (string, Encoding, error) {
 // appendedAt returns where the last lines of a file begin, if they have another encoding; 0: nowhere. ">>" writes UTF-16 in
 // Windows PowerShell, and UTF-8 elsewhere.
 func (e Encoding) appendedAt(saved string) int {
-	const lineEnd = "\n\x00" // of UTF-16
 	switch {
 	case e.unit == 0:
 		at := strings.LastIndexByte(saved[:max(strings.IndexByte(saved, 0), 0)], '\n') + 1
-		if at > 0 && strings.HasSuffix(saved, lineEnd) && encodingOf(saved[at:]).unit == 2 {
+		if at > 0 && strings.HasSuffix(saved, "\n\x00") && encodingOf(saved[at:]).unit == 2 {
 			return at
 		}
 	case e.unit == 2 && !e.bigEndian:
-		at := strings.LastIndex(saved, lineEnd) + len(lineEnd)
-		if tail := saved[min(at, len(saved)):]; at%2 == 0 && len(tail) > 2 && strings.HasSuffix(tail, "\n") && utf8.ValidString(tail) &&
-			!strings.ContainsFunc(tail[:len(tail)-1], func(r rune) bool { return r < ' ' && r != '\n' && r != '\r' && r != '\t' }) && strings.ContainsAny(tail, " =,:;-") {
+		at := strings.LastIndexByte(saved, 0) + 1
+		isControl := func(r rune) bool { return r < ' ' && r != '\n' && r != '\r' && r != '\t' }
+		// In UTF-16, each letter of Gurmukhi and Gujarati has the byte of a line end.
+		if tail := saved[at:]; at%2 == 0 && strings.HasSuffix(tail, "\n") && 2*strings.Count(tail, "\n") < len(tail) && utf8.ValidString(tail) && !strings.ContainsFunc(tail, isControl) {
 			return at
 		}
 	}

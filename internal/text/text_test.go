@@ -38,6 +38,8 @@ func TestEveryForm(t *testing.T) {
 	wide := Encoding{2, false, true}.Encode
 	f(wide("A=1\r\n")+"B=2\nC=3\n", "A=1\nB=2\nC=3\n")
 	f(wide("A=1\r\n")+"B=22\n", "A=1\nB=22\n")
+	f(wide("A=1")+"\nname\n", "A=1\nname\n")
+	f(wide("A=1\r\n")+"name\r\n", "A=1\nname\n")
 	f("A=1\n"+wide("B=2\r\n")[2:], "A=1\nB=2\n")
 	f("A=é\n"+wide("B=é\r\nC=3\r\n"), "A=é\nB=é\nC=3\n")
 	f(wide("A=1\nਅਮਰਜੀਤ"), "A=1\nਅਮਰਜੀਤ") // each of these letters has the byte of a line end
