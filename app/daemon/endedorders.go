@@ -2,11 +2,11 @@ package daemon
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"jetway/app/order"
 	"jetway/balancer"
+	"jetway/tenant/orders"
 )
 
 // A cutover, a move and the result of a release end when the configuration of all load balancers has followed them. An apply can
@@ -63,25 +63,13 @@ func (lb *loadBalancer) neededMoves() (list []neededOrder) {
 	return list
 }
 
-// neededPauses end for a rollback if the tenant was resumed in another place: its data is there.
+// neededPauses returns all that are on. The change can give such a tenant another domain, name or server, and its data is there when it resumes.
 func (lb *loadBalancer) neededPauses() (list []neededOrder) {
-	placesOf := func(name string) (places map[string]string, isPaused bool) {
-		table := lb.router.Table()
-		found := table.Tenants().Peek(name)
-		places, _ = table.PlacesOf(&found)
-		return places, table.OrdersOf(&found).IsPaused()
-	}
-	for o := range lb.orders.book.All() {
-		if !o.IsPaused() {
-			continue
-		}
-		name := o.Tenant()
-		before, _ := placesOf(name)
+	for _, r := range lb.orders.book.Paused() {
 		hasEnded := func() bool {
-			now, isPaused := placesOf(name)
-			return !isPaused && slices.ContainsFunc(slices.Collect(maps.Keys(now)), func(host string) bool { return before[host] != "" && before[host] != now[host] })
+			return !slices.ContainsFunc(lb.orders.book.Paused(), func(now *orders.Record) bool { return now.Pause.ID == r.Pause.ID })
 		}
-		list = append(list, neededOrder{"the pause in which " + name + " got another place", hasEnded})
+		list = append(list, neededOrder{"the pause of " + r.Tenant, hasEnded})
 	}
 	return list
 }
@@ -90,7 +78,7 @@ func (lb *loadBalancer) neededPauses() (list []neededOrder) {
 func checkNoneEnded(needed []neededOrder) error {
 	for _, o := range needed {
 		if o.hasEnded() {
-			return fmt.Errorf("%s has ended, because all load balancers have the new configuration, and a rollback would undo it; apply the files that you want", o.name)
+			return fmt.Errorf("%s has ended with the new configuration, and a rollback would undo it; apply the files that you want", o.name)
 		}
 	}
 	return nil

@@ -417,11 +417,11 @@ func (d *Desk) Resume(ctx context.Context, o Order) (Result, error) {
 	}
 	check := func(r *round) error {
 		switch err := r.err(); {
+		case p.To != "" && p.Phase == Quiet && err != nil: // before it is cancelled, so that the operator can still finish it
+			return fmt.Errorf("the tenant stays paused, because its cutover to %s may have finished somewhere; %s. Otherwise: %w", p.To, finishHint(&o, p), err)
 		case o.Force:
 		case err != nil && p.To == "" && r.routes() != p.Routes:
 			return fmt.Errorf("the tenant stays paused, because its place has changed, and %w", err)
-		case p.To != "" && p.Phase == Quiet && err != nil: // before it is cancelled, so that the operator can still finish it
-			return fmt.Errorf("the tenant stays paused, because its cutover to %s may have finished somewhere; %s. Otherwise: %w", p.To, finishHint(&o, p), err)
 		case p.To != "" && p.Phase == Quiet && len(o.Without) > 0 && d.Book.startedAt > p.Since:
 			return fmt.Errorf("the tenant stays paused, because its cutover to %s may have finished while this load balancer was away; %s, and otherwise add --force", p.To, finishHint(&o, p))
 		}

@@ -169,9 +169,9 @@ func TestResumeAfterMissedFinish(t *testing.T) {
 		w.Start(b)
 		time.Sleep(10 * time.Second)
 		desk := &w.processOf(b).desk
-		for _, without := range [][]string{nil, {"a"}} {
+		for i, without := range [][]string{nil, nil, {"a"}} {
 			resume := acme()
-			resume.Without = without
+			resume.Without, resume.Force = without, i == 1
 			if _, err := desk.Resume(t.Context(), resume); err == nil || !strings.Contains(err.Error(), "--finish cutover-1") {
 				t.Errorf("without %v: %v", without, err)
 			}

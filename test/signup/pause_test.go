@@ -84,13 +84,12 @@ func TestRollbackKeepsPlaceOfResumedTenant(t *testing.T) {
 	b := startWithFile(t, 1)[0]
 	placed := strings.Replace(b.conf, `private: {tenant_range: "900-999"}`, `private: {tenants: [acme]}`, 1)
 	b.mustRun(t, "tenants", "pause", "acme")
-	b.mustRun(t, "tenants", "pause", "bolt")
+	b.must(t, "POST", "/config/rollback", b.commit(placed))
 	id := b.commit(placed)
-	b.mustRun(t, "tenants", "resume", "bolt")
-	b.must(t, "POST", "/config/rollback", id)
-	id = b.commit(placed)
 	b.mustRun(t, "tenants", "resume", "acme")
-	contains(t, b.call("POST", "/config/rollback", id).text, "the pause in which acme got another place has ended")
+	b.mustRun(t, "tenants", "pause", "acme")
+	contains(t, b.call("POST", "/config/rollback", id).text, "the pause of acme has ended")
+	b.mustRun(t, "tenants", "resume", "acme")
 	contains(t, b.get("acme.app.test", ""), "private acme")
 }
 
