@@ -79,7 +79,7 @@ type Config struct {
 	ClientCAFile string `key:"tls.client_ca_file" is:"file" check:"certificates"`
 	// lines of `TOKEN`, `NAME TOKEN` or `NAME TOKEN read`, see `jetway keygen admin`; empty: operators use the admin
 	// socket.
-	// A line that begins with `#`, or with `; ` or `// `, is a comment. A divider or an e-mail address is ignored with a warning; other words of
+	// A line that begins with `#` is a comment, and so is one of several words that begins with `;` or `//`. A divider or an e-mail address is ignored with a warning; other words of
 	// 16 bytes or more count as a token, with a warning
 	TokenFile string `key:"token_file" is:"file" check:"tokens"`
 	// the admin socket, through which operators on this machine use the API; empty: /run/jetway-NAME.sock, or a folder
@@ -201,6 +201,7 @@ type Server struct {
 	loginLinks         issuedSecrets
 	browserLogins      issuedSecrets
 	stopping           chan struct{} // closed when Run stops
+	fresh              freshConns
 }
 
 // stats are the counters of the API.
@@ -260,6 +261,7 @@ func New(cfg Config, src Dependencies, log zerolog.Logger) (*Server, error) {
 		IdleTimeout:       60 * time.Second,
 		MaxHeaderBytes:    headerSizeMax,
 		ConnContext:       withConn,
+		ConnState:         s.fresh.note,
 		ErrorLog:          connectionLog(log),
 	}
 	return s, nil
@@ -387,10 +389,14 @@ func (s *Server) Run(ctx context.Context) error {
 		return fmt.Errorf("cannot serve the admin API on %q: %w", s.cfg.Address, err)
 	case <-ctx.Done():
 	}
+	if s.listener != nil {
+		s.listener.Close()
+	}
+	s.fresh.await()
 	close(s.stopping)
 	grace, end := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer end()
-	if s.http.Shutdown(grace) != nil {
+	if s.http.Shutdown(grace); grace.Err() != nil {
 		s.http.Close() // cut off responses that are still running
 	}
 	return nil
