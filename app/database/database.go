@@ -101,7 +101,8 @@ const inRunSQL = `in_run AS MATERIALIZED (
 
 // headSQL has one row. PostgreSQL never analyzes tables that small, so without the limit it expects millions, and compiles
 // the statement to machine code each time.
-const headSQL = `SELECT s.version, s.installation, ` + runSQL + `, h.change, pg_is_in_recovery() FROM jetway_schema s, jetway_head h LIMIT 1`
+const headSQL = `SELECT s.version, s.installation, ` + runSQL + `, h.change, pg_is_in_recovery(), current_setting('transaction_read_only')::bool
+	FROM jetway_schema s, jetway_head h LIMIT 1`
 
 // restoreWait is how long a process waits for a restore before it makes the tables again.
 const restoreWait = 15 * time.Second
@@ -123,10 +124,13 @@ func (db *DB) readHead(ctx context.Context) (h head, err error) {
 	for try := 0; ; try++ {
 		var version int
 		var installation, run sql.NullString
-		var isStandby bool
+		var isStandby, isReadOnly bool
 		err = again(ctx, func() error {
-			return db.orders.QueryRowContext(ctx, headSQL).Scan(&version, &installation, &run, &h.change, &isStandby)
+			return db.orders.QueryRowContext(ctx, headSQL).Scan(&version, &installation, &run, &h.change, &isStandby, &isReadOnly)
 		})
+		if isReadOnly && !db.opts.OnlyReads { // also a former primary after a switchover
+			db.orders.ExecContext(ctx, `UPDATE jetway_head SET change = change WHERE false`) // its error ends the connection, so the next one can lead to the primary
+		}
 		if h.run = run.String; hasCode(err, "42703") || hasCode(err, "42P01") { // a later version can have other tables and columns
 			if version, err = db.readVersion(ctx); err == nil && version == len(db.scripts) && try == 0 {
 				continue // another process has just made them
@@ -142,7 +146,6 @@ func (db *DB) readHead(ctx context.Context) (h head, err error) {
 		case installation.Valid && installation.String != db.opts.Installation:
 			return h, fmt.Errorf("it belongs to the installation %q, and this is %q; give each its own database, or its own schema with search_path", installation.String, db.opts.Installation)
 		case isStandby && !db.opts.OnlyReads:
-			db.orders.ExecContext(ctx, `UPDATE jetway_head SET change = change WHERE false`) // its error ends the connection, so the next one can lead to the primary
 			return h, errors.New("the server only reads, as a standby does")
 		case version == known && (installation.Valid || db.opts.OnlyReads):
 			db.noteTables(true)

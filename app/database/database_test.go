@@ -79,6 +79,19 @@ func TestPostgres(t *testing.T) {
 		write(t, db, "", at, row("a", "second"))
 		expect(t, db, "", "\x00\xff {\"\\ second")
 	})
+	t.Run("a connection that only reads is given up, although nothing is written", func(t *testing.T) {
+		db := open(t, pg, "fenced", "")
+		db.orders.SetMaxOpenConns(1)
+		expect(t, db, "", "")
+		db.orders.Exec("SET default_transaction_read_only = on")
+		var readOnly string
+		if err := db.Check(t.Context()); err != nil {
+			t.Error(err)
+		}
+		if db.orders.QueryRow("SHOW transaction_read_only").Scan(&readOnly); readOnly != "off" {
+			t.Errorf("transaction_read_only is %q", readOnly)
+		}
+	})
 	t.Run("tables that the user may not see are not made again", func(t *testing.T) {
 		expect(t, open(t, pg, "hidden", ""), "", "")
 		pg.Query(t, "CREATE ROLE outsider")
