@@ -102,7 +102,8 @@ func (l *ListenerConfig) isSecure() bool { return l.TLS != nil || l.TLSInFront }
 
 // TLSConfig is the TLS configuration of a listener.
 type TLSConfig struct {
-	// Jetway selects one by the server name (SNI) and by the keys that the client can use; the first is the default; can be empty if there is `loadbalancer.acme`
+	// Jetway selects one by the server name (SNI) and by the keys that the client can use; the first is the default; can be empty if there is `loadbalancer.acme`.
+	// Without that, nothing warns if none covers a host, also after a renewal
 	Certificates []certs.Certificate `key:"certificates"`
 	// PEM, CAs that sign client certificates; members get the subject as X-Client-Cert-Subject. With TLS 1.3, GnuTLS 3.7 (wget) may send no
 	// RSA certificate, so use ECDSA, and wolfSSL 5.5 must not resume sessions. A certificate with an RSA-PSS key or a negative

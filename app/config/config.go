@@ -70,7 +70,9 @@ type Config struct {
 	Ingress     *ingress.Settings `key:"ingress,restart"`
 	IngressBase *ingress.Base     // nil: there is no Ingress
 	// PostgreSQL keeps orders, stored tenants, usage and certificates for all load balancers, see [database](database.md); a single
-	// value is the `dsn`; if missing: only the load balancers have them
+	// value is the `dsn`; if missing: only the load balancers have them.
+	// While a synchronous standby is away, `jetway status` can count a commit that only the primary has, and a stop can end with exit code 1 after
+	// 15 s
 	Store *database.Config `key:"store" short:"dsn"`
 	// how Jetway identifies the tenant of a request
 	Tenants Tenants `key:"tenants"`

@@ -329,6 +329,9 @@ func endBlocks(c *Call, in *whomToBlock) (*BlockList, error) {
 		c.noteOtherBlock(list[i], in.Tenant, ends)
 		c.notes = slices.Compact(c.notes)
 	}
+	if len(v.Blocks) == 0 && c.isAnybodyCutOff() {
+		c.Note("a load balancer that is away can have such a block, which then ends")
+	}
 	if v.Count = len(v.Blocks); id == 0 {
 		c.noteBlocksOfTenants(list)
 	}

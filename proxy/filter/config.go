@@ -30,7 +30,8 @@ type Config struct {
 	Credential Credential  `key:"credential,optional" words:"optional,required,ignored" missing:"optional"`
 	Identify   Identify    `from:"identify" per:"host"`
 	ClientCert *ClientCert `from:"client_certificate"` // only added routes have it
-	// asks for a [password](logins.md#passwords); a single value stands for file
+	// asks for a [password](logins.md#passwords); a single value stands for file.
+	// Members get `Authorization` too, unless `request_headers` removes it
 	BasicAuth *BasicAuth `key:"basic_auth" short:"file"`
 	// [a service](logins.md#forward-auth) decides about each request; a single value is the `url`
 	ForwardAuth *ForwardAuth `key:"forward_auth" short:"url"`

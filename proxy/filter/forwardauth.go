@@ -42,7 +42,7 @@ type ForwardAuth struct {
 	Timeout time.Duration `key:"timeout" default:"5s" min:"1ms" max:"1m"`
 	// how long a 2xx counts for requests with the same credentials, client address, host, tenant, method and path; 0s: no cache
 	Cache time.Duration `key:"cache" max:"1h"`
-	// with `cache`: the headers with credentials; the service gets no others that it could decide by
+	// with `cache`: the headers with credentials; the service also gets `Accept`, `X-Requested-With` and `Sec-Fetch-Mode`, but must use them only for the form of a refusal
 	CacheHeaders []string `key:"cache_headers" is:"name" default:"Authorization, Cookie"`
 	// with `cache`: true if the service decides alike for all methods, paths and queries
 	CacheAllPaths bool `key:"cache_all_paths"`

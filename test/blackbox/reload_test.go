@@ -278,12 +278,9 @@ func TestHalfWrittenFileAtStart(t *testing.T) {
 		if !strings.Contains(j.Log(), "restarted after a crash or reboot with a changed configuration") {
 			t.Errorf("the log does not show it:\n%s", j.Log())
 		}
-		harness.EventuallyNil(t, "status shows the problem", func() error {
-			if out := run(t, 0, "status", "--admin", j.Admin); !strings.Contains(out, f.problem) {
-				return errors.New(out)
-			}
-			return nil
-		})
+		if out := run(t, 0, "status", "--admin", j.Admin); !strings.Contains(out, f.problem) {
+			t.Errorf("status does not show it:\n%s", out)
+		}
 		h.served(t, "jet")
 	}
 	j.Stop() // from here on, an operator restarts it

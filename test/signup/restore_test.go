@@ -72,6 +72,7 @@ func TestCutOffPeerClaimsNothing(t *testing.T) {
 		r := all[1].call("DELETE", "/tenants/acme/keys/"+hash, "")
 		return r.status == 503 && strings.Contains(r.text, hash+"/revoke")
 	})
+	contains(t, all[1].mustRun(t, "unblock", "192.0.2.1", "-o", "json"), "that is away can have such a block")
 	if r := all[1].call("POST", "/tenants/acme/state?state=active", ""); strings.Contains(r.text, "nothing has changed") {
 		t.Error(r.text)
 	}
