@@ -44,6 +44,7 @@ type stagedConfig struct {
 	previous  config.Config            // likewise, but only clusters, plans and amounts
 	routing   balancer.Config          // likewise
 	use       storedUse                // likewise
+	resumed   string                   // see keepCommit; empty: no tenant
 	edits     map[string]order.Edits   // of the files that it replaces, by path
 	notInUse  error                    // why the files before the commit were not in use; nil: they were
 	expires   time.Time
@@ -371,6 +372,9 @@ func (r *reloader) rollbackConfig(id string) error {
 // checkRollbackLocked refuses a rollback that would load a file which is refused or held back, because it skips these checks.
 // It also refuses one that would undo an order.
 func (r *reloader) checkRollbackLocked() error {
+	if name := r.committed.resumed; name != "" {
+		return fmt.Errorf("the pause of %s may have ended with the new configuration, and a rollback could send it away from its data; apply the files that you want", name)
+	}
 	if len(r.committed.needed) > 0 { // first, because files can change while it waits
 		r.catchUpOrders()
 	}

@@ -6,7 +6,6 @@ import (
 
 	"jetway/app/order"
 	"jetway/balancer"
-	"jetway/tenant/orders"
 )
 
 // A cutover, a move and the result of a release end when the configuration of all load balancers has followed them. An apply can
@@ -20,7 +19,7 @@ type neededOrder struct {
 
 // neededOrders returns those of the configuration in use.
 func (lb *loadBalancer) neededOrders() []neededOrder {
-	list := slices.Concat(lb.neededCutovers(), lb.neededMoves(), lb.neededPauses())
+	list := slices.Concat(lb.neededCutovers(), lb.neededMoves())
 	for service, hasEnded := range lb.releases.NeededResults() {
 		list = append(list, neededOrder{"the release of " + service, hasEnded})
 	}
@@ -63,22 +62,21 @@ func (lb *loadBalancer) neededMoves() (list []neededOrder) {
 	return list
 }
 
-// neededPauses returns all that are on. The change can give such a tenant another domain, name or server, and its data is there when it resumes.
-func (lb *loadBalancer) neededPauses() (list []neededOrder) {
-	for _, r := range lb.orders.book.Paused() {
-		hasEnded := func() bool {
-			return !slices.ContainsFunc(lb.orders.book.Paused(), func(now *orders.Record) bool { return now.Pause.ID == r.Pause.ID })
-		}
-		list = append(list, neededOrder{"the pause of " + r.Tenant, hasEnded})
+// keepCommit refuses the rollback of the last commit from now on, because a resume relies on the place that this load balancer is
+// about to name. The change can have given the tenant another domain, name or server, with its data.
+func (r *reloader) keepCommit(resumed string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.committed != nil {
+		r.committed.resumed = resumed
 	}
-	return list
 }
 
 // checkNoneEnded refuses a rollback to a configuration that has needed these orders.
 func checkNoneEnded(needed []neededOrder) error {
 	for _, o := range needed {
 		if o.hasEnded() {
-			return fmt.Errorf("%s has ended with the new configuration, and a rollback would undo it; apply the files that you want", o.name)
+			return fmt.Errorf("%s has ended, because all load balancers have the new configuration, and a rollback would undo it; apply the files that you want", o.name)
 		}
 	}
 	return nil

@@ -88,9 +88,21 @@ func TestRollbackKeepsPlaceOfResumedTenant(t *testing.T) {
 	id := b.commit(placed)
 	b.mustRun(t, "tenants", "resume", "acme")
 	b.mustRun(t, "tenants", "pause", "acme")
-	contains(t, b.call("POST", "/config/rollback", id).text, "the pause of acme has ended")
+	contains(t, b.call("POST", "/config/rollback", id).text, "the pause of acme may have ended")
 	b.mustRun(t, "tenants", "resume", "acme")
 	contains(t, b.get("acme.app.test", ""), "private acme")
+}
+
+// TestRollbackDuringResume: one that has named the tenant's place keeps it, although the pause has not ended there yet.
+func TestRollbackDuringResume(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	all := startWithFile(t, 2)
+	b := all[0]
+	b.mustRun(t, "tenants", "pause", "acme")
+	id := b.commit(strings.Replace(b.conf, `private: {tenant_range: "900-999"}`, `private: {tenants: [acme]}`, 1))
+	contains(t, b.call("POST", "/tenants/acme/resume", "").Error, "stays paused") // the peer has another place
+	contains(t, b.call("POST", "/config/rollback", id).text, "the pause of acme may have ended")
 }
 
 func TestFailedCutoverNamesChangedPlace(t *testing.T) {
