@@ -25,10 +25,10 @@ func isDue(countedAt *atomic.Int64, now int64) bool {
 	return (now-last >= countInterval || last-now > int64(time.Second)) && countedAt.CompareAndSwap(last, now) // the clock can be set back
 }
 
-// needsLobby reports whether a request must come through the lobby.
-func (d *RoutingDecision) needsLobby(claim fair.Claim, now int64) bool {
+// needsLobby reports whether a request must come through the lobby. session is the endpoint of its session; nil: it has none.
+func (d *RoutingDecision) needsLobby(claim fair.Claim, session *Endpoint, now int64) bool {
 	c, l := d.Cluster, &d.Cluster.State.lobby
-	if c.Config.Queue.MaxWait <= 0 {
+	if c.Config.Queue.MaxWait <= 0 || session != nil && session.Upstream.flags.Load()&drainFlags != 0 { // no new member would get it
 		return false
 	}
 	if d.View == nil || l.closed.Load() || c.IsBooting() || isDue(&l.countedAt, now) {

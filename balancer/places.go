@@ -88,8 +88,8 @@ func (t *Table) claimOf(d *RoutingDecision, now int64) (c fair.Claim, guaranteed
 }
 
 // BeginShare begins what a routed request has of its cluster. Call EndShare when it ends. If BeginShare returns
-// false, the request must wait for a member, see AwaitMember.
-func (t *Table) BeginShare(d *RoutingDecision, now int64) bool {
+// false, the request must wait for a member, see AwaitMember. session is the endpoint of its session, or nil.
+func (t *Table) BeginShare(d *RoutingDecision, session *Endpoint, now int64) bool {
 	c, s := d.Cluster, &d.share
 	if s.tenant, s.moves, d.claim = nil, 0, (fair.Claim{}); !t.isShared(c) {
 		return true
@@ -108,7 +108,7 @@ func (t *Table) BeginShare(d *RoutingDecision, now int64) bool {
 	if s.guaranteedLoad = c.Config.GuaranteedLoadOnly && d.claim.Guaranteed; s.guaranteedLoad {
 		c.State.LoadMeter.begin(time.Unix(0, now))
 	}
-	return !d.needsLobby(d.claim, now)
+	return !d.needsLobby(d.claim, session, now)
 }
 
 // EndShare ends what BeginShare has begun, and gives the place back. It reads the clock only if necessary.
@@ -234,7 +234,7 @@ func (t *Table) PeekPlace(d *RoutingDecision, e *Endpoint, isShort bool, size, n
 	inFlight, waiting := c.State.sharing.tenants.Requests(claim.Tenant)
 	claim.Guaranteed = int(inFlight) < guaranteed
 	waits, fits := false, true
-	if d.needsLobby(claim, now) {
+	if d.needsLobby(claim, e, now) {
 		waits, fits = true, c.State.lobby.Fits(&fair.Waiter{Claim: claim, Bytes: size}, d.lobbyLimits())
 	} else if d.View != nil && !c.Config.NotShared && !d.rule.IsIdle() {
 		waits, fits = d.peekMembers(e, claim, now)

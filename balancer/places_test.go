@@ -24,7 +24,7 @@ func shareOf(t *testing.T, r *Router, name string, client byte) *RoutingDecision
 	if reason := table.Route(request, d); reason != OK {
 		t.Fatal(reason)
 	}
-	if !table.BeginShare(d, r.now()) {
+	if !table.BeginShare(d, nil, r.now()) {
 		t.Fatal("the cluster has no member")
 	}
 	return d

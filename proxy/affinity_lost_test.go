@@ -276,3 +276,17 @@ func TestCookiePathAtOwnHost(t *testing.T) {
 		f(&tenant.OwnHost{Path: target}, want)
 	}
 }
+
+// TestSessionOnLastDrainingMember: only new sessions wait for another member of an elastic cluster.
+func TestSessionOnLastDrainingMember(t *testing.T) {
+	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie})
+	s.router.Configure(testRouting(t, balancer.ClusterConfig{Affinity: s.on, Elastic: true, Queue: balancer.QueueLimits{MaxWait: time.Millisecond, Requests: 10}}))
+	first, cookie := s.begin()
+	for _, m := range s.list {
+		if _, err := s.router.SetDrained(m.ID, true); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.want("a new session", s.get("/", "").status, 503)
+	s.same(3, "/", cookie, first.member)
+}

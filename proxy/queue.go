@@ -38,7 +38,7 @@ func (r *request) canQueue(f fault) bool {
 // beginShare begins what the request has of its cluster, which can mean to wait for a member. Afterwards, the
 // request is routed by the current table, which beginShare returns.
 func (r *request) beginShare(table *balancer.Table) (*balancer.Table, fault) {
-	passes := table.BeginShare(&r.decision, r.conn.recentTime.UnixNano())
+	passes := table.BeginShare(&r.decision, r.affinity.sessionEndpoint, r.conn.recentTime.UnixNano())
 	if r.notePath(); passes {
 		if r.decision.View != nil {
 			return table, noFault

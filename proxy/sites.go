@@ -35,7 +35,8 @@ type Site struct {
 	Name string
 	// addresses of its load balancers, with the port of site_link. While one is silent, each order for a stored tenant waits a second more. While a
 	// backlog arrives from one that Jetway cannot call, such orders get 503; on a very narrow link it can count as [cut off](orders.md#what-a-partition-can-still-do).
-	// A copy of all records can cross the link several times
+	// A copy of all records can cross the link several times.
+	// An order can name a dead peer twice, by its name and by its address here
 	Balancers []string `key:"balancers,required" is:"host:port"`
 	// the name under which the [database](database.md#sites) keeps its orders and usage, such as its former name, or `unnamed`; if missing: its name
 	StoredAs string `key:"stored_as,optional" is:"name"`
