@@ -12,6 +12,7 @@ import (
 
 	"jetway/app/order"
 	"jetway/internal/problem"
+	"jetway/internal/text"
 )
 
 // ParseTokens parses lines of "TOKEN", "NAME TOKEN" or "NAME TOKEN read". With "read", the token cannot change anything.
@@ -93,7 +94,7 @@ func TokenNotes(text string) (notes []error) {
 // wordsOf returns those of a line; none for a comment. A token can begin like one, so only "#" hides a single word.
 func wordsOf(line string) []string {
 	words := strings.Fields(line)
-	if len(words) == 0 || words[0][0] == '#' || len(words) > 1 && (words[0][0] == ';' || strings.HasPrefix(words[0], "//")) {
+	if len(words) == 0 || words[0][0] == '#' || len(words) > 1 && text.IsComment(strings.Join(words, " ")) {
 		return nil
 	}
 	return words

@@ -136,7 +136,7 @@ func parse(content string) iter.Seq[line] {
 	return func(yield func(line) bool) {
 		for i, s := range strings.Split(content, "\n") {
 			l := line{number: i + 1, text: strings.TrimSpace(s)}
-			if l.text == "" || l.text[0] == '#' {
+			if l.text == "" || text.IsComment(l.text) {
 				continue
 			}
 			if name, rest, ok := strings.Cut(l.text, ":"); ok && name != "" {

@@ -20,7 +20,7 @@ func TestHashes(t *testing.T) {
 		"{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI=":                                                                        "x",
 	} {
 		var u Users
-		if err := u.Add("# users\r\n\r\nann:" + hash + ":Ann Smith\r\n"); err != nil {
+		if err := u.Add("# users\r\n; old\r\n// older\r\n\r\nann:" + hash + ":Ann Smith\r\n"); err != nil {
 			t.Fatal(hash, err)
 		}
 		if !u.Check("ann", []byte(password)) || u.Check("ann", []byte(password+"!")) || u.Check("ann", nil) || u.Check("Ann", []byte(password)) {

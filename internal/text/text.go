@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -128,8 +129,13 @@ func (e Encoding) appendedAt(saved string) int {
 	case e.unit == 2 && !e.bigEndian:
 		at := strings.LastIndexByte(saved, 0) + 1
 		isControl := func(r rune) bool { return r < ' ' && r != '\n' && r != '\r' && r != '\t' }
-		// In UTF-16, each letter of Gurmukhi and Gujarati has the byte of a line end.
-		if tail := saved[at:]; at%2 == 0 && strings.HasSuffix(tail, "\n") && 2*strings.Count(tail, "\n") < len(tail) && utf8.ValidString(tail) && !strings.ContainsFunc(tail, isControl) {
+		tail, indic := saved[at:], 0
+		for i := 1; i < len(tail); i += 2 {
+			if tail[i] == '\n' { // as in each letter of Gurmukhi and Gujarati
+				indic++
+			}
+		}
+		if at%2 == 0 && len(tail) > 2 && strings.HasSuffix(tail, "\n") && 4*indic <= len(tail) && utf8.ValidString(tail) && !strings.ContainsFunc(tail, isControl) {
 			return at
 		}
 	}
@@ -208,6 +214,12 @@ func (e Encoding) Encode(s string) string {
 		}
 	}
 	return string(b)
+}
+
+// IsComment reports whether a line without indentation begins like a comment of any usual language. In a file with names and secrets,
+// the mark would otherwise become a part of the name, and the secret would go on working.
+func IsComment(line string) bool {
+	return slices.ContainsFunc([]string{"#", ";", "//", "/*", "-- ", "REM "}, func(mark string) bool { return strings.HasPrefix(line, mark) })
 }
 
 // Quote returns a value for a message: in quotes, with control characters escaped, and

@@ -42,6 +42,7 @@ func TestEveryForm(t *testing.T) {
 	f(wide("A=1\r\n")+"name\r\n", "A=1\nname\n")
 	f("A=1\n"+wide("B=2\r\n")[2:], "A=1\nB=2\n")
 	f("A=é\n"+wide("B=é\r\nC=3\r\n"), "A=é\nB=é\nC=3\n")
+	f(wide("A=1\nਸਰ।ਪਰ"), "A=1\nਸਰ।ਪਰ")
 	f(wide("A=1\nਅਮਰਜੀਤ"), "A=1\nਅਮਰਜੀਤ") // each of these letters has the byte of a line end
 	f("A=1\nB=\x00\n", "A=1\nB=\x00\n")
 	f("PK\x03\x04", "is a ZIP archive")
