@@ -238,7 +238,8 @@ func (lb *loadBalancer) components() []component {
 		list = append(list, component{name: "gossip", metrics: lb.gossip.Metrics()}) // "members" runs it
 	}
 	if lb.replication != nil {
-		list = append(list, component{name: "peers", stage: stageBackground, run: lb.exclusively(lb.replication.run), metrics: lb.replication.address.Metrics(lb.orders.absentPeers)},
+		list = append(list, component{name: "peers", stage: stageBackground, run: lb.exclusively(lb.replication.run), metrics: lb.replication.address.Metrics(lb.orders.absentPeers),
+			warnings: lb.replication.address.Warnings},
 			component{name: "keys of peers", prepare: lb.replication.keys.prepareChange, warnings: lb.replication.keys.warnings},
 			component{name: "traffic of peers", metrics: lb.traffic.Metrics()},
 			component{name: "ready connections", stage: stageBackground, run: lb.server.KeepMembersConnected},

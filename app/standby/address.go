@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"jetway/internal/problem"
 )
 
 // Address is the virtual address, which keepalived moves between the hosts. It
@@ -27,6 +29,7 @@ type Address struct {
 	handingOver      atomic.Bool  // a handover is in progress
 	keptUntilStopped atomic.Bool  // Jetway stops and no peer is ready: the address stays until the last response
 	released         atomic.Bool  // keepalived must move the address away
+	unfitSince       atomic.Int64 // when keepalived has reported FAULT or its end, in Unix nanoseconds; 0: it has not
 }
 
 // Traffic is what Address needs from the part of Jetway that serves clients.
@@ -71,14 +74,28 @@ func (a *Address) State() AddressState {
 // HandleKeepalivedState processes a state change of keepalived.
 func (a *Address) HandleKeepalivedState(state string) error {
 	switch strings.ToUpper(state) {
-	case "MASTER":
-		a.setActive(true)
-	case "BACKUP", "FAULT", "STOP", "DELETED":
+	case "MASTER", "BACKUP":
+		a.unfitSince.Store(0)
+		a.setActive(strings.EqualFold(state, "MASTER"))
+	case "FAULT", "STOP", "DELETED":
+		a.unfitSince.CompareAndSwap(0, time.Now().UnixNano())
 		a.setActive(false)
 	default:
 		return fmt.Errorf("unknown state %q; expected MASTER, BACKUP, FAULT or STOP", state)
 	}
 	return nil
+}
+
+// unfitPatience is longer than keepalived needs to notice the end of a start or handover.
+const unfitPatience = 10 * time.Second
+
+// Warnings says if keepalived cannot take the address.
+func (a *Address) Warnings() []problem.Problem {
+	since, s := a.unfitSince.Load(), a.State()
+	if since == 0 || time.Since(time.Unix(0, since)) < unfitPatience || s.Active || s.Released {
+		return nil
+	}
+	return []problem.Problem{problem.Keepalived.Say(`keepalived has stopped or reports FAULT, so this host cannot take the virtual address; check it and the link, then restart "jetway guard"`)}
 }
 
 // Check checks whether this host has the address. keepalived may have moved it

@@ -24,7 +24,8 @@ type Config struct {
 	FullSyncRate int64 `key:"snapshot_rate,restart" is:"size" default:"64MiB" min:"64KiB"`
 	// how long Jetway asks clients to reconnect before `jetway handover` moves the virtual address
 	HandoverDrain time.Duration `key:"handover_drain,restart" default:"5s"`
-	// file in which `jetway guard` reports the state to keepalived; empty: /run/jetway-NAME.track
+	// file in which `jetway guard` reports the state to keepalived; empty: /run/jetway-NAME.track.
+	// Only root can write that. Restart the guard if the file is removed
 	TrackFile string `key:"track_file,restart" is:"file"`
 	// the address that moves between the peers; Jetway can listen on it before this host has it
 	VirtualAddress netip.Prefix `key:"virtual_address,optional,restart" is:"IP/length"`

@@ -52,6 +52,7 @@ const (
 	MissingDomain  Code = "missing_domain"
 	MissingPlan    Code = "missing_plan"
 	PeerListed     Code = "peer_listed"
+	Keepalived     Code = "keepalived"
 	ProgramChanged Code = "program_changed"
 	Release        Code = "release"
 	SharedState    Code = "shared_state"
