@@ -36,7 +36,8 @@ type JWT struct {
 	KeysURL string `key:"keys_url,optional" is:"URL" query:"named"`
 	// keys can come over plain HTTP from any address; whoever can change them on their way can make tokens
 	AllowHTTP bool `key:"allow_http"`
-	// the keys as JWKS or PEM, in place of discovery; only here can they be secrets for HS256. Each certificate counts as a key, also the issuer in a chain
+	// the keys as JWKS or PEM, in place of discovery; only here can they be secrets for HS256. Each certificate counts as a key, also the issuer in a chain.
+	// Only `#` makes a comment of a PEM line
 	KeysFile string `key:"keys_file,optional" is:"file" check:"token keys"`
 	// PEM, the CAs of the issuer
 	CAFile string `key:"ca_file,optional" is:"file" check:"certificates" missing:"the system's CAs"`

@@ -79,7 +79,7 @@ type Config struct {
 	ClientCAFile string `key:"tls.client_ca_file" is:"file" check:"certificates"`
 	// lines of `TOKEN`, `NAME TOKEN` or `NAME TOKEN read`, see `jetway keygen admin`; empty: operators use the admin
 	// socket.
-	// A line that begins with `#` is a comment, and so is one of several words that begins with `;` or `//`. A divider or an e-mail address is ignored with a warning; other words of
+	// A line that begins with `#` is a comment, and so is one of several words that begins with `;`, `//`, `--` or `REM`. A divider or an e-mail address is ignored with a warning; other words of
 	// 16 bytes or more count as a token, with a warning
 	TokenFile string `key:"token_file" is:"file" check:"tokens"`
 	// the admin socket, through which operators on this machine use the API; empty: /run/jetway-NAME.sock, or a folder

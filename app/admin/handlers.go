@@ -269,7 +269,11 @@ func (s *Server) members(w http.ResponseWriter, r *http.Request) {
 	t := s.deps.Router.Table()
 	v := MemberList{SchemaVersion: SchemaVersion, Members: []MemberView{}, Rejected: []discovery.Rejection{}}
 	for _, u := range t.Upstreams() {
-		v.Members = append(v.Members, u.Status(now).View())
+		m := u.Status(now).View()
+		if m.DrainedByOperator && m.State == balancer.StateDraining && s.deps.Orders.Table(order.Drains).Get(m.Domain+"/"+m.ID).Value == order.ByScaler {
+			m.Reason = "by " + order.ByScaler
+		}
+		v.Members = append(v.Members, m)
 	}
 	for _, m := range s.deps.LostMembers() {
 		v.Members = append(v.Members, m.View())

@@ -63,7 +63,7 @@ func (p *ConcurrencyPolicy) Decide(in Input) Recommendation {
 	if burst > 0 && burst >= panicFactor*p.cfg.Target*float64(in.Ready) {
 		p.panicUntil = in.Now.Add(p.cfg.StableWindow)
 	}
-	load, formula := stable, fmt.Sprintf("ceil(stable %.1f / target %g)", stable, p.cfg.Target)
+	load, formula := stable, fmt.Sprintf("ceil(stable %.1f / target %g)", max(stable, min(float64(ceil(stable)), 0.1)), p.cfg.Target) // 0.0 would not explain a member
 	if in.Now.Before(p.panicUntil) {
 		load, formula = max(stable, burst), fmt.Sprintf("ceil(sudden rise: max(stable %.1f, burst %.1f) / target %g)", stable, burst, p.cfg.Target)
 	}

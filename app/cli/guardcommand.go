@@ -39,7 +39,9 @@ The command forwards signals to Jetway. It ends with Jetway and has the same
 exit code, so that the service manager can start it again. "jetway upgrade"
 replaces Jetway, but not this command, which continues with the new process. If
 the command itself is killed, Jetway gives up the virtual address, finishes its
-requests and ends. Use it instead of "jetway run".`,
+requests and ends. Use it instead of "jetway run".
+
+If both freeze, as in a frozen cgroup, the address stays.`,
 		Example: `  jetway guard
   jetway guard -- --log-format json`,
 	}
@@ -133,7 +135,10 @@ peers, name their addresses with --peer. Without any address, keepalived uses
 multicast.
 
 If you do not use "jetway guard", use --script. Then keepalived runs "jetway
-health" itself. A failover takes up to 1.5 seconds longer.`,
+health" itself. A failover takes up to 1.5 seconds longer.
+
+A cold host loses 50 points of priority, but none with --script. So keep the
+priorities of all hosts within 49.`,
 		Example: `  jetway keepalived > /etc/keepalived/keepalived.conf
   jetway keepalived --peer 10.0.0.5`,
 		Args: noArguments,

@@ -32,6 +32,9 @@ To delay new connections, Jetway uses nftables, which needs the capability
 CAP_NET_ADMIN. Without it, Jetway fills the accept queues of its listening
 sockets. This works nearly as well.
 
+If keepalived has stopped at the peer, clients wait about 6 seconds, and the
+command fails. Only the status of that peer warns of it.
+
 Three seconds later, this load balancer can hold the address again. It takes the
 address back only if the peer fails.`,
 		Example: `  jetway handover

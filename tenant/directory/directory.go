@@ -25,7 +25,8 @@ type Config struct {
 	// with these keys; only name is required, and id if ranges place the tenants. A change, also by `tenants add`, counts only when the file has been unchanged for a second
 	TenantsFile string         `key:"file,optional" is:"file" check:"tenants"` // read by package config
 	Columns     tenant.Columns `key:",inline"`
-	// a table with the columns tenant and sha256, see [API keys](credentials.md#api-keys)
+	// a table with the columns tenant and sha256, see [API keys](credentials.md#api-keys).
+	// Only `#` makes a comment of a line
 	KeysFile string `key:"keys_file,optional" is:"file" check:"keys" missing:"api-keys.csv beside the tenants file"`
 	// the column of the file with the IDs that the issuer of tokens has for the tenants
 	IssuerIDColumn string `key:"issuer_id_column,optional"`
