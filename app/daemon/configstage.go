@@ -373,7 +373,7 @@ func (r *reloader) rollbackConfig(id string) error {
 // It also refuses one that would undo an order.
 func (r *reloader) checkRollbackLocked() error {
 	if name := r.committed.resumed; name != "" {
-		return fmt.Errorf("the pause of %s may have ended with the new configuration, and a rollback could send it away from its data; apply the files that you want", name)
+		return fmt.Errorf("the pause or cutover of %s may have ended with the new configuration, and a rollback could send it away from its data; apply the files that you want", name)
 	}
 	if len(r.committed.needed) > 0 { // first, because files can change while it waits
 		r.catchUpOrders()

@@ -62,7 +62,7 @@ func (lb *loadBalancer) neededMoves() (list []neededOrder) {
 	return list
 }
 
-// keepCommit refuses the rollback of the last commit from now on, because a resume relies on the place that this load balancer is
+// keepCommit refuses the rollback of the last commit from now on, because a resume or cutover relies on the place that this load balancer is
 // about to name. The change can have given the tenant another domain, name or server, with its data.
 func (r *reloader) keepCommit(resumed string) {
 	r.mu.Lock()

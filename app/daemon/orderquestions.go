@@ -44,7 +44,10 @@ func (k *orderKeeper) handleQuestions() {
 	k.Store.Handle(orders.Topic, serve(k.answer))
 	k.Store.Handle(order.HostTopic, func(ctx context.Context, host []byte) ([]byte, error) {
 		defer k.lb.hosts.Changed(string(host)) // its missing tenant can be back without it
-		return nil, k.lb.hosts.Directory.Refresh(ctx, string(host))
+		if err := k.lb.hosts.Directory.Refresh(ctx, string(host)); err != nil {
+			return nil, errors.New(k.lb.logging.withoutSecrets(err.Error()))
+		}
+		return nil, nil
 	})
 	k.lb.mesh.Handle(questionOfSuccessor, serve(k.answerHere))
 	k.lb.mesh.Handle(heldQuestion, func(context.Context, []byte) ([]byte, error) { return json.Marshal(k.lb.server.HeldRequests()) })
@@ -65,6 +68,9 @@ func (k *orderKeeper) answer(ctx context.Context, q *orders.Question) (orders.An
 // answerHere answers for this process and those that it has replaced.
 func (k *orderKeeper) answerHere(ctx context.Context, q *orders.Question) (a orders.Answer, err error) {
 	lb := k.lb
+	if q.Await && q.To != "" { // a cutover begins
+		lb.reloader.keepCommit(q.Tenant)
+	}
 	if q.Refresh {
 		if err := k.refresh(ctx, q.Tenant, q); err != nil {
 			a.RefreshError = lb.logging.withoutSecrets(err.Error())

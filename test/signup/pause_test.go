@@ -88,7 +88,7 @@ func TestRollbackKeepsPlaceOfResumedTenant(t *testing.T) {
 	id := b.commit(placed)
 	b.mustRun(t, "tenants", "resume", "acme")
 	b.mustRun(t, "tenants", "pause", "acme")
-	contains(t, b.call("POST", "/config/rollback", id).text, "the pause of acme may have ended")
+	contains(t, b.call("POST", "/config/rollback", id).text, "the pause or cutover of acme may have ended")
 	b.mustRun(t, "tenants", "resume", "acme")
 	contains(t, b.get("acme.app.test", ""), "private acme")
 }
@@ -102,7 +102,7 @@ func TestRollbackDuringResume(t *testing.T) {
 	b.mustRun(t, "tenants", "pause", "acme")
 	id := b.commit(strings.Replace(b.conf, `private: {tenant_range: "900-999"}`, `private: {tenants: [acme]}`, 1))
 	contains(t, b.call("POST", "/tenants/acme/resume", "").Error, "stays paused") // the peer has another place
-	contains(t, b.call("POST", "/config/rollback", id).text, "the pause of acme may have ended")
+	contains(t, b.call("POST", "/config/rollback", id).text, "the pause or cutover of acme may have ended")
 }
 
 func TestFailedCutoverNamesChangedPlace(t *testing.T) {
@@ -114,4 +114,18 @@ func TestFailedCutoverNamesChangedPlace(t *testing.T) {
 	b.must(t, "POST", "/tenants", `{"name": "acme", "id": 1}`)
 	_, err := b.run(t, "move", "acme", "--to", "private", "--cutover", "--", "sh", "-c", `"$0" tenants set acme --domain third; false`, harness.Binary(t))
 	contains(t, fmt.Sprint(err), "its place or its hosts have changed meanwhile")
+}
+
+// TestRollbackAfterCutover: the change can have given the new domain the server that now has the data.
+func TestRollbackAfterCutover(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1)[0]
+	changed := strings.Replace(b.conf, "900-999", "800-999", 1)
+	id := b.commit(changed)
+	b.mustRun(t, "move", "acme", "--to", "private", "--cutover", "--dry-run", "--", "true")
+	b.must(t, "POST", "/config/rollback", id)
+	id = b.commit(changed)
+	b.mustRun(t, "move", "acme", "--to", "private", "--cutover", "--", "true")
+	contains(t, b.call("POST", "/config/rollback", id).text, "cutover of acme may have ended")
 }
