@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -38,7 +39,8 @@ database, no load balancer has to run.
 "-o records" prints the records themselves, as JSON lines. Those of a period that
 is not over have no id yet.
 
-In CSV, the text IDs -x and '-x look the same.`,
+In CSV, the text IDs -x and '-x look the same, and invisible characters are
+written like \u200c.`,
 		Example: `  jetway usage
   jetway usage --from 2026-03 --to 2026-03 -o csv > march.csv
   jetway usage --from 2026-03-30 --to 2026-03-31 --tenant acme.com`,
@@ -212,7 +214,15 @@ func printUsageCSV(w io.Writer, v *admin.UsageReport) error {
 // csvCell returns a text as a cell that no spreadsheet takes for a formula. Some also divide lines at semicolons, which
 // package csv would not quote.
 func csvCell(text string) string {
-	text = sheet.Harmless(text)
+	var whole strings.Builder
+	for _, r := range text {
+		if unicode.IsGraphic(r) {
+			whole.WriteRune(r)
+		} else { // Harmless would make them all alike, and so the IDs of two tenants
+			whole.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
+		}
+	}
+	text = sheet.Harmless(whole.String())
 	if strings.ContainsAny(text, `,;"`) || text != strings.TrimSpace(text) {
 		return `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
 	}

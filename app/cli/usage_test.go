@@ -42,6 +42,7 @@ func TestTextIDInCSV(t *testing.T) {
 	f("a\u00a0b", "a\u00a0b", "a\u00a0b")
 	f(" a", " a", `" a"`)
 	f(`a,"b"`, `a,"b"`, `"a,""b"""`)
+	f("a\u200cb", `a\u200cb`, `a\u200cb`)
 	f("=1+1", "'=1+1", "'=1+1")
 	f("a;=1+1", "a;'=1+1", `"a;'=1+1"`)
 }
