@@ -44,12 +44,14 @@ type Affinity struct {
 type StickyCookie struct {
 	// beginning of its name; a hyphen and four characters for cluster and tenant follow
 	Name string `key:"name" is:"word" default:"JETWAY"`
-	// path for which browsers send it
+	// path for which browsers send it.
+	// Outside it, only a response that sets a cookie begins a session
 	Path string `key:"path" is:"path" default:"/"`
 	// such as example.com: browsers also send it to all hosts below this name; other hosts get a cookie without it; empty:
 	// only to the host that has set it
 	Domain string `key:"domain" is:"cookie domain"`
-	// whether browsers send it with requests from other websites; none works only with HTTPS
+	// whether browsers send it with requests from other websites; none works only with HTTPS.
+	// A form of another website can begin a new session: over plain HTTP, or if its response sets any cookie
 	SameSite string `key:"same_site" words:"Lax,Strict,None" default:"lax"`
 	// how long browsers keep it; Jetway renews it in time; 0s: until the browser closes
 	MaxAge time.Duration `key:"max_age" min:"1s" or:"0s"`

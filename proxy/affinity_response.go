@@ -70,9 +70,14 @@ func (a *affinity) update(e *balancer.Endpoint, head *http1.Response) bool {
 }
 
 // mayHoldCookieBack reports whether a browser can have the Jetway cookie although the request lacks it. That is so if another
-// website has sent a form, as after a payment. With SameSite=Strict, a link is enough.
+// website has sent a form, as after a payment. With SameSite=Strict, a link is enough. It is also so outside the cookie's path.
 func (a *affinity) mayHoldCookieBack() bool {
 	head, sameSite := &a.request.head, a.config.Cookie.SameSite
+	if path := strings.TrimSuffix(a.config.Cookie.Path, "/"); path != "" && !a.hasSessionCookie {
+		if rest, begins := strings.CutPrefix(string(head.Path), path); !begins || rest != "" && rest[0] != '/' {
+			return true
+		}
+	}
 	if a.hasSessionCookie || sameSite == "None" || sameSite != "Strict" && string(head.Method) != "POST" {
 		return false
 	}

@@ -10,6 +10,7 @@ func TestFormOfOtherWebsiteKeepsSession(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{members: 2, services: `app: {hosts: [app.test], domains: {web: {}}},
 			strict: {hosts: [strict.test], affinity: {cookie: {same_site: strict}}, domains: {strict: {}}},
+			part: {hosts: [part.test], affinity: {cookie: {path: /app}}, domains: {part: {}}},
 			open: {hosts: [open.test], affinity: {cookie: {same_site: none}}, domains: {open: {}}}`,
 		app: func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/login" {
@@ -27,4 +28,7 @@ func TestFormOfOtherWebsiteKeepsSession(t *testing.T) {
 	s.want("GET strict.test/login"+crossSite, "JETWAY")
 	s.want("GET strict.test/\nSec-Fetch-Site: none", "JETWAY")
 	s.want("POST open.test/paid"+crossSite, "JETWAY")
+	s.want("GET part.test/apple", "status 200", "!JETWAY")
+	s.want("GET part.test/app", "JETWAY")
+	s.want("GET part.test/login", "JETWAY")
 }

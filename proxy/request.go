@@ -248,7 +248,7 @@ func (r *request) appendForwardedHeaders(b []byte) []byte {
 	}
 	b = append(r.appendLastHop(b), "\r\n"...)
 	if _, next := r.head.Field("x-real-ip", 0); next < 0 { // otherwise a trusted proxy has sent it
-		b = append(fw.Client.AppendTo(append(b, "X-Real-IP: "...)), "\r\n"...)
+		b = append(fw.Known().AppendTo(append(b, "X-Real-IP: "...)), "\r\n"...)
 	}
 	switch {
 	case len(fw.Proto) > 0:
