@@ -90,6 +90,9 @@ func (d *schemaCollector) operation(r *route) map[string]any {
 		"200":     map[string]any{"description": "success", "content": map[string]any{kind: content}},
 		"default": map[string]any{"$ref": "#/components/responses/failure"},
 	}
+	if r.path == "/ping" || r.path == "/ready" || r.path == "/api/v1/health" {
+		responses["503"] = map[string]any{"description": "not in this state", "content": map[string]any{kind: content}}
+	}
 	if r.creates {
 		responses["201"] = map[string]any{"description": "created", "content": map[string]any{kind: content}}
 	}

@@ -39,7 +39,7 @@ func TestTextBesideTokens(t *testing.T) {
 	f("ann.smith@example.com "+ann, "", ann)
 	f("ann.smith@example.com #k7Qx2mP9vR4tW8zB1n", "", "#k7Qx2mP9vR4tW8zB1n")
 	f("ann.smith@platform.operations.example.com #k7Qx2mP9vR4tW8zB1n", "", "#k7Qx2mP9vR4tW8zB1n")
-	f("-- "+ann+"\nREM "+ann, "")
+	f("-- "+ann+"\n--ops "+ann+"\nREM "+ann, "")
 	f("//github-actions-deploy-k8s-production "+ann, "")
 	f("//"+ann, "still counts", "//"+ann)
 	f("; "+ann+"\n;ann "+ann+" read\n//ann "+ann+"\n// "+ann+"\n#"+ann, "")

@@ -42,7 +42,10 @@ func ownHosts() Kind {
 		Commands: []Command{{Below: "tenants", Use: "check NAME HOST", Op: check, Args: []string{"tenant", "host"},
 			Short: "Check the DNS records of a tenant's own host now",
 			Long: `Looks up the host, says what is wrong, and shows the records to set. If they are
-right, Jetway orders the certificate. From then on, it checks the host by itself.`,
+right, Jetway orders the certificate. From then on, it checks the host by itself.
+
+If a new tenant in a database or service has the name of a deleted one, run
+"jetway tenants refresh" first.`,
 			Example: "  jetway tenants check acme shop.acme.com",
 			Print:   func(r Response) []string { return HostLines(&r.(*HostResult).Status) }}},
 	}
@@ -86,20 +89,28 @@ const HostTopic = "host"
 const refreshHostTimeout = 2 * time.Second
 
 // refreshHost takes the records of the others, and brings the host up to date in all that cache it. After an error, what they know counts.
-func refreshHost(c *Call, host string) {
+// It returns who may be outdated, and why; empty: nobody.
+func refreshHost(c *Call, host string) string {
 	if c.Hosts.Directory.Hosts() != nil {
 		c.Hosts.Table.CatchUp(c)
 		c.Hosts.Directory.Refresh(c, host)
 	} else if tenant.ValidName(host) {
 		ctx, cancel := context.WithTimeout(c, refreshHostTimeout)
 		defer cancel()
-		c.Store.Ask(ctx, store.Question{Topic: HostTopic, Body: []byte(host), Reach: c.Hosts.Table.Reach})
+		return c.Store.Ask(ctx, store.Question{Topic: HostTopic, Body: []byte(host), Reach: c.Hosts.Table.Reach}).Silence()
 	}
+	return ""
 }
 
 func checkHost(c *Call, in *hostPath) (*HostResult, error) {
-	refreshHost(c, in.name())
+	outdated := refreshHost(c, in.name())
 	claim, err := in.claim(c)
+	if refusal, is := errors.AsType[*Refusal](err); outdated != "" {
+		outdated = "these load balancers could not look the host up, and go by their cache: " + outdated
+		if c.Note(outdated); is {
+			refusal.Err = fmt.Errorf("%w; but %s", refusal.Err, outdated)
+		}
+	}
 	if err == nil {
 		err = c.Hosts.CheckNow(c, claim)
 	}

@@ -219,7 +219,8 @@ func (e Encoding) Encode(s string) string {
 // IsComment reports whether a line without indentation begins like a comment of any usual language. In a file with names and secrets,
 // the mark would otherwise become a part of the name, and the secret would go on working.
 func IsComment(line string) bool {
-	return slices.ContainsFunc([]string{"#", ";", "//", "/*", "-- ", "REM "}, func(mark string) bool { return strings.HasPrefix(line, mark) })
+	isRemark := len(line) > 3 && strings.EqualFold(line[:3], "rem") && (line[3] == ' ' || line[3] == '\t')
+	return isRemark || slices.ContainsFunc([]string{"#", ";", "//", "/*", "--"}, func(mark string) bool { return strings.HasPrefix(line, mark) })
 }
 
 // Quote returns a value for a message: in quotes, with control characters escaped, and

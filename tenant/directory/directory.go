@@ -65,7 +65,7 @@ type SQL struct {
 	// for mysql: PEM, its private key
 	KeyFile string `key:"key_file" is:"file" check:"any"`
 	// returns id, and optionally active and plan, for the name in lower case in place of its single `?`; empty: UM_ID of UM_TENANT by
-	// UM_DOMAIN_NAME; compare a column of UUIDs as text, or other spellings find it too; the id `042` is 42
+	// UM_DOMAIN_NAME; compare a column of UUIDs as text, or other spellings find it too; the ids `042` and `+42` are 42, and members get a text ID without the blanks at its ends
 	Query string `key:"query"` // with "?" for any driver
 	// returns the name of a tenant and a TARGET/PATH for one of its own hosts, in place of the single `?`, see
 	// [own hosts](tenants.md#own-hosts); empty: tenants have no own hosts

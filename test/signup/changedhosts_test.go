@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"jetway/test/harness"
@@ -99,4 +100,21 @@ func TestCheckNamesTakenHostOfInactiveTenant(t *testing.T) {
 	b.must(t, "POST", "/tenants", `{"name": "acme", "active": false, "hosts": [{"host": "shop.test"}]}`)
 	b.WriteFile(t, "new.conf", strings.Replace(b.conf, "services:\n", "services:\n  shop: {hosts: [shop.test], members: [127.0.0.1:1]}\n", 1))
 	contains(t, b.mustRun(t, "check", "-c", "new.conf", "--against", "live"), "no longer reach their tenant: shop.test of acme")
+}
+
+func TestCheckOfHostNamesFailedLookup(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	var isDown atomic.Bool
+	directory := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isDown.Load() {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+		fmt.Fprint(w, `{"id": 1, "tenant": "acme", "target": "acme.app.test"}`)
+	}))
+	defer directory.Close()
+	b := start(t, 1, options{directory: fmt.Sprintf("timeout: 10s, http: {url: '%s/{tenant}', hosts_url: '%[1]s/hosts/{host}', keys_url: '%[1]s/keys/{sha256}'}", directory.URL)})[0]
+	contains(t, b.get("shop.test", ""), "shared acme")
+	isDown.Store(true)
+	contains(t, b.call("POST", "/tenants/bolt/hosts/shop.test/check", "").Error, "has no host", "could not look the host up")
 }
