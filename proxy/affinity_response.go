@@ -73,16 +73,20 @@ func (a *affinity) update(e *balancer.Endpoint, head *http1.Response) bool {
 // website has sent a form, as after a payment. With SameSite=Strict, a link is enough. It is also so outside the cookie's path.
 func (a *affinity) mayHoldCookieBack() bool {
 	head, sameSite := &a.request.head, a.config.Cookie.SameSite
-	if path := strings.TrimSuffix(a.config.Cookie.Path, "/"); path != "" && !a.hasSessionCookie {
-		if rest, begins := strings.CutPrefix(string(head.Path), path); !begins || rest != "" && rest[0] != '/' {
-			return true
-		}
+	if r, path := &a.request.routing, a.config.Cookie.Path; len(path) > 1 && !a.hasSessionCookie && !getsCookieOf(r.Path, path) && !getsCookieOf(r.SentPath, path) {
+		return true
 	}
 	if a.hasSessionCookie || sameSite == "None" || sameSite != "Strict" && string(head.Method) != "POST" {
 		return false
 	}
 	site, _ := head.Field("sec-fetch-site", 0)
 	return string(site) == "cross-site"
+}
+
+// getsCookieOf reports whether browsers send the cookies of a path with a request (RFC 6265, 5.1.4).
+func getsCookieOf(sent []byte, path string) bool {
+	rest, begins := bytes.CutPrefix(sent, []byte(path))
+	return begins && (len(rest) == 0 || rest[0] == '/' || path[len(path)-1] == '/')
 }
 
 func setsCookie(head *http1.Response) bool {

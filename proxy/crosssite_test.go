@@ -11,6 +11,7 @@ func TestFormOfOtherWebsiteKeepsSession(t *testing.T) {
 	s := start(t, plan{members: 2, services: `app: {hosts: [app.test], domains: {web: {}}},
 			strict: {hosts: [strict.test], affinity: {cookie: {same_site: strict}}, domains: {strict: {}}},
 			part: {hosts: [part.test], affinity: {cookie: {path: /app}}, domains: {part: {}}},
+			folder: {hosts: ["*.app.test"], affinity: {cookie: {path: /app/}}, domains: {folder: {}}},
 			open: {hosts: [open.test], affinity: {cookie: {same_site: none}}, domains: {open: {}}}`,
 		app: func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/login" {
@@ -31,4 +32,7 @@ func TestFormOfOtherWebsiteKeepsSession(t *testing.T) {
 	s.want("GET part.test/apple", "status 200", "!JETWAY")
 	s.want("GET part.test/app", "JETWAY")
 	s.want("GET part.test/login", "JETWAY")
+	s.want("GET acme.app.test/app", "status 200", "!JETWAY")
+	s.want("GET www.acme.test/app/a", "JETWAY")
+	s.want("GET shop.acme.test/app/a", "JETWAY")
 }

@@ -139,10 +139,11 @@ func TestHiddenClientStaysHidden(t *testing.T) {
 		if x.writeHead(); !strings.Contains(string(x.toMember), "X-Forwarded-For: "+want+"\r\n") {
 			t.Errorf("%s: the member gets %q, want %s", field, x.toMember, want)
 		}
-		if strings.Contains(string(x.toMember), "X-Real-IP: 0.0.0.0\r\n") != strings.HasPrefix(want, "unknown") {
+		if strings.Contains(string(x.toMember), "X-Real-IP: 0.0.0.0\r\n") != strings.Contains(want, "unknown") {
 			t.Errorf("%s: the member gets %q", field, x.toMember)
 		}
 	}
+	f("X-Forwarded-For: 192.0.2.1, ", "192.0.2.1, unknown, 10.0.0.1")
 	f("X-Forwarded-For: unknown", "unknown, 10.0.0.1")
 	f("Forwarded: for=unknown", "unknown, 10.0.0.1")
 	f("Forwarded: for=_a, for=10.0.0.2", "unknown, 10.0.0.2, 10.0.0.1")

@@ -237,7 +237,7 @@ func (r *request) appendForwardedHeaders(b []byte) []byte {
 	b = append(b, "X-Forwarded-For: "...)
 	if c.headerRules.Trusted {
 		from := len(b)
-		if b = r.head.AppendForwardedFor(b); len(b) == from { // fw is from Forwarded
+		if b = r.head.AppendForwardedFor(b, fw.IsHidden); len(b) == from { // fw is from Forwarded
 			if fw.IsHidden {
 				b = append(b, "unknown, "...)
 			}

@@ -66,7 +66,7 @@ func TestVia(t *testing.T) {
 
 func TestManyForwardedEntriesAreCut(t *testing.T) {
 	x := requestOf(t, "GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-For: "+strings.Repeat("1.1.1.1, ", 500)+"2.2.2.2\r\n\r\n", "10.0.0.1", "10.0.0.0/8")
-	got := string(x.head.AppendForwardedFor(nil))
+	got := string(x.head.AppendForwardedFor(nil, false))
 	if n := strings.Count(got, ","); n != 20 || !strings.HasSuffix(got, "2.2.2.2, ") {
 		t.Fatalf("%d entries: %q", n, got)
 	}

@@ -35,19 +35,19 @@ const (
 type stagedConfig struct {
 	keepsEdits bool // until the other load balancers have committed
 
-	id        string
-	files     []stagedFile
-	leftKeys  map[string]tenant.LeftBy // before the commit
-	writtenAt int64                    // likewise, see tenantDirectory
-	hash      string                   // likewise
-	needed    []neededOrder            // likewise
-	previous  config.Config            // likewise, but only clusters, plans and amounts
-	routing   balancer.Config          // likewise
-	use       storedUse                // likewise
-	resumed   string                   // see keepCommit; empty: no tenant
-	edits     map[string]order.Edits   // of the files that it replaces, by path
-	notInUse  error                    // why the files before the commit were not in use; nil: they were
-	expires   time.Time
+	id          string
+	files       []stagedFile
+	leftKeys    map[string]tenant.LeftBy // before the commit
+	writtenAt   int64                    // likewise, see tenantDirectory
+	hash        string                   // likewise
+	needed      []neededOrder            // likewise
+	previous    config.Config            // likewise, but only clusters, plans and amounts
+	routing     balancer.Config          // likewise
+	use         storedUse                // likewise
+	lastResumed *string                  // likewise
+	edits       map[string]order.Edits   // of the files that it replaces, by path
+	notInUse    error                    // why the files before the commit were not in use; nil: they were
+	expires     time.Time
 }
 
 // configVersion identifies a configuration: a short hash of all settings that
@@ -318,7 +318,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 		return p, err
 	}
 	st.notInUse = r.catchUpLocked()
-	st.needed = r.neededOrders()
+	st.needed, st.lastResumed = r.neededOrders(), r.lastResumed.Load()
 	old = r.current.Load()
 	st.previous.Clusters, st.previous.Tenants.Plans, st.previous.Proxy.Amounts = old.Clusters, old.Tenants.Plans, old.Proxy.Amounts
 	st.use, st.routing = r.tenants.storedUse(), r.tenants.router.Config()
@@ -372,10 +372,7 @@ func (r *reloader) rollbackConfig(id string) error {
 // checkRollbackLocked refuses a rollback that would load a file which is refused or held back, because it skips these checks.
 // It also refuses one that would undo an order.
 func (r *reloader) checkRollbackLocked() error {
-	if name := r.committed.resumed; name != "" {
-		return fmt.Errorf("the pause or cutover of %s may have ended with the new configuration, and a rollback could send it away from its data; apply the files that you want", name)
-	}
-	if len(r.committed.needed) > 0 { // first, because files can change while it waits
+	if len(r.committed.needed)+len(r.paused()) > 0 { // first, because files can change while it waits
 		r.catchUpOrders()
 	}
 	if _, err := r.committed.written(); err != nil {
@@ -392,5 +389,5 @@ func (r *reloader) checkRollbackLocked() error {
 	if err := r.tenants.checkRenames(r.committed.routing); err != nil {
 		return fmt.Errorf("cannot roll back: %w", err)
 	}
-	return checkNoneEnded(r.committed.needed)
+	return cmp.Or(checkNoneEnded(r.committed.needed), r.checkNoneResumed())
 }

@@ -62,14 +62,22 @@ func (lb *loadBalancer) neededMoves() (list []neededOrder) {
 	return list
 }
 
-// keepCommit refuses the rollback of the last commit from now on, because a resume or cutover relies on the place that this load balancer is
-// about to name. The change can have given the tenant another domain, name or server, with its data.
-func (r *reloader) keepCommit(resumed string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.committed != nil {
-		r.committed.resumed = resumed
+// checkNoneResumed refuses a rollback if a tenant may have its data where the commit has put it. That can be another domain, name
+// or server, so any tenant counts whose pause has ended since, or is about to, and any cutover.
+func (r *reloader) checkNoneResumed() error {
+	name := ""
+	if last := r.lastResumed.Load(); last != r.committed.lastResumed {
+		name = *last
 	}
+	for _, p := range r.paused() {
+		if p.Pause.To != "" {
+			name = p.Tenant
+		}
+	}
+	if name == "" {
+		return nil
+	}
+	return fmt.Errorf("the pause or cutover of %s may have ended with the new configuration, and a rollback could send it away from its data; apply the files that you want", name)
 }
 
 // checkNoneEnded refuses a rollback to a configuration that has needed these orders.

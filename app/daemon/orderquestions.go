@@ -68,9 +68,6 @@ func (k *orderKeeper) answer(ctx context.Context, q *orders.Question) (orders.An
 // answerHere answers for this process and those that it has replaced.
 func (k *orderKeeper) answerHere(ctx context.Context, q *orders.Question) (a orders.Answer, err error) {
 	lb := k.lb
-	if q.Await && q.To != "" { // a cutover begins
-		lb.reloader.keepCommit(q.Tenant)
-	}
 	if q.Refresh {
 		if err := k.refresh(ctx, q.Tenant, q); err != nil {
 			a.RefreshError = lb.logging.withoutSecrets(err.Error())

@@ -181,6 +181,7 @@ func (k *orderKeeper) onChange(old, next orders.Orders) {
 	if !old.IsPaused() || next.IsPaused() {
 		return
 	}
+	k.lb.reloader.lastResumed.Store(new(next.Tenant()))
 	// The operator may have changed the directory during the pause, while this load balancer was not connected.
 	if p, u := next.Decode().Pause, k.lb.tenants.current(); p.Phase == orders.Resumed && p.To == "" && u.cache != nil && u.cfg.Columns.Domain != "" {
 		u.cache.Forget(next.Tenant())

@@ -168,7 +168,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	lb.parts = lb.components()
 	lb.reloader.components, lb.reloader.renewKeys, lb.reloader.tenants = lb.parts, lb.renewCookieKeys, lb.tenants
 	lb.reloader.applied, lb.reloader.isAnybodyAway, lb.reloader.isUpgrading = lb.orders.Applied, lb.orders.IsAnybodyAway, lb.upgrading.Load
-	lb.reloader.neededOrders = lb.neededOrders
+	lb.reloader.neededOrders, lb.reloader.paused = lb.neededOrders, lb.orders.book.Paused
 	lb.reloader.saveFilesAge = lb.orders.saveFilesAge
 	lb.reloader.awaitsOrders = func() bool { return lb.orders.Store.Waiting() }
 	lb.reloader.catchUpOrders = func() { lb.orders.Store.CatchUpSettled(context.Background()) }

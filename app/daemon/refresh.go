@@ -23,12 +23,10 @@ func (k *orderKeeper) refresh(ctx context.Context, name string, q *orders.Questi
 	defer cancel()
 	if (q.Reload || !q.Places && k.lb.tenants.current().cache == nil) && k.lb.replaced.Err() == nil {
 		loaded := make(chan error, 1)
-		go func() {
-			if q.Reload && k.book.Get(name, q.ID).Pause.IsOn() {
-				k.lb.reloader.keepCommit(name)
-			}
-			loaded <- k.lb.reloader.catchUp()
-		}()
+		if q.Reload && k.book.Get(name, q.ID).Pause.IsOn() { // a resume relies on the place that follows
+			k.lb.reloader.lastResumed.Store(&name)
+		}
+		go func() { loaded <- k.lb.reloader.catchUp() }()
 		select {
 		case err := <-loaded:
 			if err != nil {

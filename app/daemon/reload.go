@@ -23,6 +23,7 @@ import (
 	"jetway/balancer"
 	"jetway/internal/files"
 	"jetway/internal/problem"
+	"jetway/tenant/orders"
 )
 
 // change is a new configuration that is being prepared.
@@ -53,7 +54,8 @@ type reloader struct {
 	upgradesFile  atomic.Bool          // the last upgrade has begun with a changed file
 	awaitsOrders  func() bool          // see store.Store.Waiting
 	neededOrders  func() []neededOrder // of the configuration in use
-	catchUpOrders func()               // see store.Store.CatchUpSettled
+	paused        func() []*orders.Record
+	catchUpOrders func() // see store.Store.CatchUpSettled
 	saveFilesAge  func(stateDir string) error
 	hangup        chan struct{} // requests a reload
 	newCookieKeys chan struct{} // the peers have shared other cookie keys
@@ -61,6 +63,7 @@ type reloader struct {
 	current     atomic.Pointer[config.Config]
 	currentHash atomic.Pointer[configHash] // see configHashes
 	rollingBack atomic.Bool                // the configuration in use is about to go, so no order may end because of it
+	lastResumed atomic.Pointer[string]     // the tenant; each resume stores another pointer
 	lastResult  atomic.Pointer[admin.Reload]
 
 	mu        sync.Mutex      // one reload at a time; guards staged, committed, files, refusedFiles and loadAgainAt
@@ -87,7 +90,7 @@ type reloader struct {
 func newReloader(cfg *config.Config, files *files.Watcher, log zerolog.Logger) *reloader {
 	r := &reloader{log: log, hangup: make(chan struct{}, 1), newCookieKeys: make(chan struct{}, 1), files: files,
 		applied: func() int64 { return 0 }, isAnybodyAway: func() bool { return false }, isUpgrading: func() bool { return false },
-		neededOrders: func() []neededOrder { return nil }, catchUpOrders: func() {}, saveFilesAge: func(string) error { return nil }}
+		neededOrders: func() []neededOrder { return nil }, paused: func() []*orders.Record { return nil }, catchUpOrders: func() {}, saveFilesAge: func(string) error { return nil }}
 	r.files.Add(cfg.AllFiles())
 	r.current.Store(cfg)
 	r.lastResult.Store(&admin.Reload{Time: time.Now(), OK: true})

@@ -45,7 +45,7 @@ func ownHosts() Kind {
 right, Jetway orders the certificate. From then on, it checks the host by itself.
 
 If a new tenant in a database or service has the name of a deleted one, run
-"jetway tenants refresh" first.`,
+"jetway tenants refresh" first. While that fails, the command tries again.`,
 			Example: "  jetway tenants check acme shop.acme.com",
 			Print:   func(r Response) []string { return HostLines(&r.(*HostResult).Status) }}},
 	}

@@ -388,6 +388,11 @@ func changeTenant(c *Call, in *struct {
 			c.Note("the tenant loses the host " + old.Host + ", because the new list replaces the old one")
 		}
 	}
+	for _, old := range before.IssuerIDs {
+		if in.IssuerIDs != nil && len(*in.IssuerIDs) > 0 && !slices.Contains(v.IssuerIDs, old) {
+			c.Note("the tenant loses the issuer's ID " + old + ", because the new list replaces the old one")
+		}
+	}
 	for _, old := range value.List(before.Domain) {
 		if now := value.List(v.Domain); len(now) > 0 && !table.ServeSameServices(now, old) {
 			c.Note("the tenant leaves " + old + ", because the new list replaces the old one; list one domain for each service")

@@ -13,13 +13,18 @@ import (
 // Options are the settings of an operator.
 type Options struct {
 	// how long to keep responses with status 200, 203, 301 or 308 if the member names no time; it never overrides `private`,
-	// `no-store` or `no-cache`; 0s: they are not stored
+	// `no-store` or `no-cache`; 0s: they are not stored.
+	// The `Age` of a response, and an old `Date`, shorten it
 	TTL time.Duration `key:"ttl"`
-	// how long after its time a response is still served while Jetway fetches a new one, if the member does not say
+	// how long after its time a response is still served while Jetway fetches a new one, if the member does not say.
+	// Without `stale_if_error`, an error with `max-age` then replaces it
 	StaleWhileRevalidate time.Duration `key:"stale_while_revalidate"`
-	// the same while members fail
+	// the same while members fail.
+	// Requests that waited for an equal one then try the member themselves. Only a GET notices that a page is gone
 	StaleIfError time.Duration `key:"stale_if_error"`
-	// larger bodies are not stored
+	// larger bodies are not stored.
+	// A compressed entry has no ranges, and Jetway asks for ranges without compression. So a client that resumes a compressed download needs an
+	// ETag in `If-Range`, or it joins parts that do not fit
 	MaxBody int64 `key:"max_body" is:"size" default:"8MiB"`
 	// how long a request waits for the response to an equal one, before it goes to a member itself; only 0.5 s for a range, or a body without a length; other cookies make no difference, so give long polls `cache: false`
 	Wait time.Duration `key:"wait" default:"10s"`

@@ -54,7 +54,7 @@ func (s *PageService) describe(req *fasthttp.Request, x *Exchange) {
 	accept, _ := x.Request.Field("accept", 0)
 	language, _ := x.Request.Field("accept-language", 0)
 	for _, f := range append([][2]string{{"X-Code", strconv.Itoa(x.Response.Status)}, {"X-Format", string(accept)}, {"Accept", string(accept)}, {"Accept-Language", string(language)},
-		{"X-Original-URI", string(x.Request.Target)}, {"X-Request-Id", string(x.ID)}, {"X-Forwarded-For", x.Client.String()}}, s.Sent...) {
+		{"X-Original-URI", string(x.Request.Target)}, {"X-Request-Id", string(x.ID)}, {"X-Forwarded-For", x.Forwarding.Known().String()}}, s.Sent...) {
 		if f[1] != "" {
 			h.Add(f[0], f[1])
 		}

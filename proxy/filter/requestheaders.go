@@ -150,7 +150,7 @@ func placeholder(name string) part {
 			return b
 		})
 	case "client":
-		return func(b []byte, x *Exchange) []byte { return x.Client.AppendTo(b) }
+		return func(b []byte, x *Exchange) []byte { return x.Forwarding.Known().AppendTo(b) }
 	case "host":
 		return func(b []byte, x *Exchange) []byte { return append(b, x.Request.Host...) }
 	case "scheme":

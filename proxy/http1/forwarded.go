@@ -94,21 +94,23 @@ func (r *Request) findClient(k kind, fw *Forwarding, trusted func(netip.Addr) bo
 }
 
 // AppendForwardedFor appends the addresses of X-Forwarded-For, the last
-// forwardedAddrsMax of them, each followed by ", ".
-func (r *Request) AppendForwardedFor(b []byte) []byte {
+// forwardedAddrsMax of them, each followed by ", ". If the client is hidden, empty ones become "unknown".
+func (r *Request) AppendForwardedFor(b []byte, isHidden bool) []byte {
 	var entries [forwardedAddrsMax][]byte
 	n := 0
 	for item := range r.itemsFromEnd(kindForwardedFor) {
 		if n == forwardedAddrsMax {
 			break
 		}
-		if len(item) > 0 {
+		if len(item) > 0 || isHidden {
 			entries[n] = item
 			n++
 		}
 	}
 	for n > 0 {
-		n--
+		if n--; len(entries[n]) == 0 {
+			b = append(b, "unknown"...)
+		}
 		b = append(append(b, entries[n]...), ", "...)
 	}
 	return b

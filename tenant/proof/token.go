@@ -29,8 +29,8 @@ const (
 	errMalformed     Invalid = "The token is malformed"
 	errPadded        Invalid = "The token is malformed: a JWT must have no padding (=)" // RFC 7515, 2
 	errOtherIssuer   Invalid = "The token is from another issuer"
-	errSignature     Invalid = "The signature of the token is wrong"
-	errNoTenant      Invalid = "The token names no tenant"
+	errSignature     Invalid = "The signature of the token is wrong, or its key is retired"
+	errNoTenant      Invalid = "The token names no tenant that is known here"
 	errEarlierTenant Invalid = "The token was issued for an earlier tenant with this name"
 )
 

@@ -129,3 +129,15 @@ func TestRollbackAfterCutover(t *testing.T) {
 	b.mustRun(t, "move", "acme", "--to", "private", "--cutover", "--", "true")
 	contains(t, b.call("POST", "/config/rollback", id).text, "cutover of acme may have ended")
 }
+
+// TestRollbackBesideEarlierCutover: it has begun before the commit.
+func TestRollbackBesideEarlierCutover(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1)[0]
+	b.must(t, "POST", "/tenants/acme/cutover?to=private&id=cutover-1", "")
+	contains(t, b.call("POST", "/config/rollback", b.commit(strings.Replace(b.conf, "900-999", "800-999", 1))).text, "cutover of acme may have ended")
+	id := b.commit(b.conf)
+	b.must(t, "POST", "/tenants/acme/cutover/finish?id=cutover-1", "")
+	contains(t, b.call("POST", "/config/rollback", id).text, "cutover of acme may have ended")
+}

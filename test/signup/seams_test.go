@@ -282,6 +282,8 @@ func TestReplacedHostIsNamed(t *testing.T) {
 	b := start(t, 1, options{})[0]
 	b.mustRun(t, "tenants", "add", "acme", "--hosts", "a.acme.test")
 	contains(t, b.mustRun(t, "tenants", "set", "acme", "--hosts", "b.acme.test", "-o", "json"), "loses the host a.acme.test")
+	b.mustRun(t, "tenants", "set", "acme", "--issuer-ids", "org_a")
+	contains(t, b.mustRun(t, "tenants", "set", "acme", "--issuer-ids", "org_b", "-o", "json"), "loses the issuer's ID")
 	contains(t, b.must(t, "POST", "/stored-tenants", `{"tenants": [{"name": "acme", "hosts": [{"host": "c.acme.test"}]}]}`).text, "lacks b.acme.test")
 }
 
