@@ -49,6 +49,12 @@ func (k *orderKeeper) handleQuestions() {
 		}
 		return nil, nil
 	})
+	k.Store.Handle(order.StoreUseTopic, func(context.Context, []byte) ([]byte, error) {
+		if k.book.UsesStore() {
+			return []byte("true"), nil
+		}
+		return nil, nil
+	})
 	k.lb.mesh.Handle(questionOfSuccessor, serve(k.answerHere))
 	k.lb.mesh.Handle(heldQuestion, func(context.Context, []byte) ([]byte, error) { return json.Marshal(k.lb.server.HeldRequests()) })
 }

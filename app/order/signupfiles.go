@@ -136,6 +136,19 @@ const ImportBatch = 5000
 // auditedNamesMax keeps the line of an import short enough for the audit log.
 const auditedNamesMax = 100
 
+// StoreUseTopic is that of the question whether the store is the tenant directory. Any body says yes.
+const StoreUseTopic = "store_use"
+
+// whoUsesStore returns a load balancer whose directory is the store; empty: none that answers.
+func (c *Call) whoUsesStore() string {
+	for _, a := range c.Store.Ask(c, store.Question{Topic: StoreUseTopic, DryRun: true}).Answers {
+		if len(a.Body) > 0 {
+			return a.Name
+		}
+	}
+	return ""
+}
+
 func importTenants(c *Call, in *struct {
 	Tenants   []WholeTenant `body:"tenants" doc:"each replaces the tenant with its name"`
 	Deleted   []int64       `body:"deleted_ids" doc:"IDs that no new tenant may get"`
@@ -150,6 +163,10 @@ func importTenants(c *Call, in *struct {
 	removed, wrong := parseLostNames("removed_names", in.Removed)
 	if err = cmp.Or(err, wrong); err != nil {
 		return nil, err
+	}
+	inUseAt := ""
+	if !c.usesStore() {
+		inUseAt = c.whoUsesStore()
 	}
 	if !c.usesStore() && !c.dryRun { // a copy that is newer than a deletion counts as a new tenant
 		if err := c.Store.WithoutEarlier(c.Store.Ask(c, store.Question{})).Err(); err != nil {
@@ -181,6 +198,10 @@ func importTenants(c *Call, in *struct {
 			if len(changed) < min(v.Changed, auditedNamesMax) {
 				changed = append(changed, t.Name)
 			}
+		}
+		if inUseAt != "" && v.Changed > 0 {
+			return conflict(fmt.Errorf("%s serves from the store already, and this file would change tenants there, such as %s; "+
+				"if the file is right, import it there; if it is outdated, restart this load balancer with the new configuration", inUseAt, changed[0]))
 		}
 		for _, id := range in.Deleted {
 			if id > 0 {
