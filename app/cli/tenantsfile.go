@@ -160,7 +160,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		var edited order.Edit
 		var written time.Time
 		err = editTenantsFile(t, func(f *tenant.CSVFile) error {
-			return endKeysWithTenants(c.ErrOrStderr(), t, f, func() (err error) {
+			ended, err := endKeysWithTenants(c.ErrOrStderr(), t, f, func() (err error) {
 				result, err = edit(f, t, args)
 				edited.Tenants, edited.Removed = f.Changed()
 				if err == nil && f.HidesGaps() {
@@ -168,6 +168,10 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 				}
 				return err
 			})
+			if c.Name() == "remove" { // Jetway may not run, and then cannot find them at its start
+				edited.Ended = ended
+			}
+			return err
 		}, func() {
 			written = time.Now()
 			noteEdit(c, t.Directory.TenantsFile, args, edited)

@@ -95,8 +95,8 @@ func editKeysFile(path string, isLocked bool, edit func(*tenant.KeysFile) (chang
 }
 
 // endKeysWithTenants calls edit, and removes the keys of each name that it adds to the tenants or removes from them. So
-// no tenant gets the keys of an earlier one. The caller has locked both files, and writes the tenants file afterwards.
-func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, edit func() error) error {
+// no tenant gets the keys of an earlier one. The caller has locked both files, and writes the tenants file afterwards. It returns their hashes.
+func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, edit func() error) (hashes []string, _ error) {
 	path, existed := t.KeysFileOrDefault(), map[string]bool{}
 	var ended []tenant.Key
 	err := editKeysFile(path, true, func(f *tenant.KeysFile) (bool, error) {
@@ -114,16 +114,17 @@ func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile,
 		return ended != nil, nil
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, k := range ended {
 		whose := k.Tenant
+		hashes = append(hashes, k.Hash.String())
 		if !existed[k.Tenant] {
 			whose = "an earlier tenant " + whose
 		}
 		fmt.Fprintf(w, "key %.*s of %s is removed from %s\n", keyIDLength, k.Hash, whose, path)
 	}
-	return nil
+	return hashes, nil
 }
 
 func tenantsKeyAdd() *cobra.Command {

@@ -248,10 +248,18 @@ func (k *orderKeeper) removeCertificatesLocked(tenants *tenant.Resolver) {
 	}
 }
 
-// endKeysMadeHere ends the keys that commands on this machine have made for tenants which are deleted. A load balancer that
+// endKeysMadeHere ends the keys that commands on this machine have made for, or removed with, tenants which are deleted. A load balancer that
 // could not reach this one has not known them.
 func (k *orderKeeper) endKeysMadeHere() {
 	u := k.lb.tenants.current()
+	removals, _ := order.ReadEdits(u.cfg.TenantsFile)
+	for _, e := range removals.List() {
+		for _, text := range e.Ended {
+			if hash, isKey := tenant.ParseKeyHash(text); isKey {
+				k.EndKeys([]tenant.KeyHash{hash})
+			}
+		}
+	}
 	edits, _ := order.ReadEdits(u.cfg.KeysFile) // each review reads them again
 	for _, e := range edits.List() {
 		hash, isKey := tenant.ParseKeyHash(e.Key)

@@ -20,7 +20,8 @@ type Edit struct {
 	Command string      `json:"command"`
 	Tenants []string    `json:"tenants,omitempty"`
 	Removed []tenant.ID `json:"removed,omitempty"`
-	Key     string      `json:"key,omitempty"` // the hash of a new API key
+	Key     string      `json:"key,omitempty"`   // the hash of a new API key
+	Ended   []string    `json:"ended,omitempty"` // the hashes of the removed tenants' keys
 	// The tenant of Key, as the tenants file had it.
 	Owner string     `json:"owner,omitempty"`
 	Who   tenant.Who `json:"who,omitzero"`

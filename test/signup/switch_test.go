@@ -55,3 +55,34 @@ func TestSwitchFromYAMLThatLostKeys(t *testing.T) {
 	b.mustRun(t, "reload")
 	expect(t, []*balancer{b}, "acme.app.test", "", "shared acme 1")
 }
+
+// TestImportAtPeerThatIsBehind: its file is older than what the other one has changed in the store since.
+func TestImportAtPeerThatIsBehind(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	all := start(t, 2, options{directory: inFile + ", domain_column: domain", files: []harness.Option{harness.WithFile("tenants.csv", "name,id,domain\nacme,1,\n")}})
+	all[0].mustRun(t, "tenants", "import", "--store", "tenants.csv")
+	all[0].WriteFile(t, "loadbalancer.conf", strings.Replace(all[0].conf, inFile+", domain_column: domain", "store: true", 1))
+	all[0].mustRun(t, "reload")
+	all[1].mustRun(t, "tenants", "import", "--store", "tenants.csv") // it changes nothing
+	all[0].mustRun(t, "tenants", "set", "acme", "--domain", "private")
+	_, err := all[1].run(t, "tenants", "import", "--store", "tenants.csv")
+	contains(t, fmt.Sprint(err), "lb1 serves from the store already", "such as acme")
+	expect(t, all[:1], "acme.app.test", "", "private acme 1")
+}
+
+// TestRemovalWhileStoppedEndsKeys: old copies of both files bring the tenant back, but not its key.
+func TestRemovalWhileStoppedEndsKeys(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1, "acme", "bolt")[0]
+	b.Stop()
+	b.mustRun(t, "tenants", "remove", "acme")
+	b.StartAgain(t)
+	settle(t, b)
+	b.WriteFile(t, "tenants.csv", "name,id\nacme,1\nbolt,2\ncore,3\n")
+	b.WriteFile(t, "api-keys.csv", keysOf("acme", "bolt"))
+	b.mustRun(t, "reload")
+	contains(t, b.get("bolt.app.test", "key-of-bolt"), "shared bolt")
+	contains(t, b.get("acme.app.test", "key-of-acme"), "401")
+}
