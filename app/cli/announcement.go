@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -164,6 +165,11 @@ func (f *signFlags) applyFlags(c *cobra.Command, s *gossip.Signing) error {
 // key for one of its sub-domains, or for its domain, in this directory.
 func findDomainKey(dir string, cfg *config.MemberFile) {
 	s := &cfg.Announcement.Signing
+	for _, named := range []string{s.KeyFile, s.SignatureFile} {
+		if named != "" && !slices.Contains(cfg.Files, named) { // by a flag
+			cfg.Files = append(cfg.Files, named)
+		}
+	}
 	if s.KeyFile != "" || s.Signature != "" || s.SignatureFile != "" {
 		return
 	}

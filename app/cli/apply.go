@@ -52,6 +52,9 @@ changes. Of two commands at the same time, one or both fail; run yours again.
 If a command such as "jetway tenants add" has changed the file of a load balancer,
 and the new file lacks that change, nothing changes either, unless you add --force.
 
+Once an apply has had such a change, a later one with an older copy undoes it
+like any other edit. So always begin with the files in use.
+
 If a value must differ between load balancers, such as loadbalancer.name, take
 it from the environment: name: ${JETWAY_NAME}.
 

@@ -49,6 +49,9 @@ the file that --drain-file names. To use the member again, remove the file.
 
 The check refuses some malformed responses that load balancers accept.
 
+After "serf force-leave -prune", restart the agent. One that waits for the name
+of another can need 30 seconds after that has left.
+
 Instead of flags you can use a file (--file). The command reads the file again
 when it changes and on SIGHUP. Only changes of gossip, installation, state_dir
 and node need a restart. Unless you set node, it changes with id and domain, or
@@ -58,6 +61,9 @@ If the load balancers require signatures, copy the key of the domain
 (DOMAIN.key, from "jetway keygen domain") beside the key of the gossip pool. The
 command then makes and renews the signatures. If the key must stay on another
 machine, use a signature made by "jetway sign".
+
+Only a signed member replaces a failed signed one at its address. An unsigned
+server there gets its requests until it is no longer listed.
 
 Exit codes: 0 the member has left, 1 it could not start, 2 the command line is
 wrong or a second signal came.`,

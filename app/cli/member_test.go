@@ -25,6 +25,14 @@ func TestMemberNoticesNewDomainKey(t *testing.T) {
 	}
 }
 
+func TestMemberWatchesSignatureOfFlag(t *testing.T) {
+	cfg := &config.MemberFile{}
+	cfg.Announcement.Signing.SignatureFile = "w1.sig"
+	if findDomainKey(t.TempDir(), cfg); len(cfg.Files) != 1 || cfg.Files[0] != "w1.sig" {
+		t.Errorf("it watches %v", cfg.Files)
+	}
+}
+
 func TestMemberSaysWhyItsNodeChanges(t *testing.T) {
 	inDomain := func(domain string) (*config.MemberFile, error) {
 		cfg := &config.MemberFile{}

@@ -26,7 +26,8 @@ type Config struct {
 	TenantsFile string         `key:"file,optional" is:"file" check:"tenants"` // read by package config
 	Columns     tenant.Columns `key:",inline"`
 	// a table with the columns tenant and sha256, see [API keys](credentials.md#api-keys).
-	// Only `#` makes a comment of a line
+	// Only `#` makes a comment of a line.
+	// An invalid line prevents a start, also after a crash
 	KeysFile string `key:"keys_file,optional" is:"file" check:"keys" missing:"api-keys.csv beside the tenants file"`
 	// the column of the file with the IDs that the issuer of tokens has for the tenants
 	IssuerIDColumn string `key:"issuer_id_column,optional"`
