@@ -74,7 +74,8 @@ type ListenerConfig struct {
 	Address string `key:"address,required" is:"address"`
 	// the port that clients connect to, if a device in front of Jetway changes it; port mappings use this port
 	PublicPort uint16 `key:"public_port,optional" missing:"the port of address"`
-	// enables HTTPS
+	// enables HTTPS.
+	// Plain HTTP to this port gets no response
 	TLS *TLSConfig `key:"tls"`
 	// a TCP proxy in front of Jetway has ended TLS, so all clients of this listener count as clients with HTTPS
 	TLSInFront bool `key:"tls_in_front"`
@@ -103,7 +104,8 @@ func (l *ListenerConfig) isSecure() bool { return l.TLS != nil || l.TLSInFront }
 // TLSConfig is the TLS configuration of a listener.
 type TLSConfig struct {
 	// Jetway selects one by the server name (SNI) and by the keys that the client can use; the first is the default; can be empty if there is `loadbalancer.acme`.
-	// Without that, nothing warns if none covers a host, also after a renewal
+	// Without `acme`, nothing warns if none covers a host, also after a renewal.
+	// One for an IP address must be the first. One without DNS names counts for its common name, which browsers refuse
 	Certificates []certs.Certificate `key:"certificates"`
 	// PEM, CAs that sign client certificates; members get the subject as X-Client-Cert-Subject. With TLS 1.3, GnuTLS 3.7 (wget) may send no
 	// RSA certificate, so use ECDSA, and wolfSSL 5.5 must not resume sessions. A certificate with an RSA-PSS key or a negative

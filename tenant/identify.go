@@ -10,7 +10,8 @@ import (
 // field must be set.
 type Rule struct {
 	// fixed segments, then `{tenant}`; with `**` at the beginning it matches anywhere in the path.
-	// A path in `rules` reserves no name, so refuse names such as `admin` in your own sign-up
+	// A path in `rules` reserves no name, so refuse names such as `admin` in your own sign-up.
+	// The first match in a path counts
 	Path string `key:"path,optional" is:"path pattern"`
 	// such as `{tenant}.apps.example.com`, where the tenant can be several labels
 	Host string `key:"host,optional"`

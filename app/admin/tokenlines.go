@@ -130,9 +130,9 @@ func isWords(s string) bool {
 			all++
 		}
 	}
+	consonantRuns := regexp.MustCompile(`(?i)[b-df-hj-np-tv-xz]+`)
 	for _, word := range regexp.MustCompile(`\p{Lu}?\p{Ll}{2,}|\p{Lu}{3,}|\p{Lo}+`).FindAllString(s, -1) {
-		size := utf8.RuneCountInString(word)
-		consonants := regexp.MustCompile(`(?i)[b-df-hj-np-tv-xz]+`).FindAllString(word, -1)
+		size, consonants := utf8.RuneCountInString(word), consonantRuns.FindAllString(word, -1)
 		if size >= 3 && 4*len(strings.Join(consonants, "")) <= 3*size && !slices.ContainsFunc(consonants, func(run string) bool { return len(run) > 4 }) || word[0] >= utf8.RuneSelf {
 			spoken += size
 		}

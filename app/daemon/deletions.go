@@ -254,8 +254,9 @@ func (k *orderKeeper) endKeysMadeHere() {
 	u := k.lb.tenants.current()
 	removals, _ := order.ReadEdits(u.cfg.TenantsFile)
 	for _, e := range removals.List() {
+		isBack := slices.ContainsFunc(e.Tenants, func(name string) bool { return slices.Contains(e.Removed, k.whoHas(name).ID) }) // from a backup
 		for _, text := range e.Ended {
-			if hash, isKey := tenant.ParseKeyHash(text); isKey {
+			if hash, isKey := tenant.ParseKeyHash(text); isKey && !isBack {
 				k.EndKeys([]tenant.KeyHash{hash})
 			}
 		}

@@ -178,10 +178,12 @@ func (k *orderKeeper) maySave() error {
 
 func (k *orderKeeper) onChange(old, next orders.Orders) {
 	k.AnnounceCutover(old, next)
+	if p := next.Pause(); p.Phase != 0 && !p.IsOn() && p != old.Pause() { // also one whose beginning this load balancer has missed
+		k.lb.reloader.lastResumed.Store(new(next.Tenant()))
+	}
 	if !old.IsPaused() || next.IsPaused() {
 		return
 	}
-	k.lb.reloader.lastResumed.Store(new(next.Tenant()))
 	// The operator may have changed the directory during the pause, while this load balancer was not connected.
 	if p, u := next.Decode().Pause, k.lb.tenants.current(); p.Phase == orders.Resumed && p.To == "" && u.cache != nil && u.cfg.Columns.Domain != "" {
 		u.cache.Forget(next.Tenant())

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"weak"
 
 	"jetway/balancer"
 	"jetway/internal/problem"
@@ -16,7 +17,7 @@ const takenHostsFor = time.Minute
 // takenHosts finds the own hosts in a file or the store that the configuration has too. A search visits all hosts, so its result is kept.
 type takenHosts struct {
 	mu    sync.Mutex
-	with  *tenant.Resolver // each configuration and tenants file has its own
+	with  weak.Pointer[tenant.Resolver] // each configuration and tenants file has its own, which can be large
 	at    time.Time
 	hosts []string
 }
@@ -43,8 +44,8 @@ func (h *takenHosts) warnings(t *balancer.Table, u *tenantDirectory) (list []pro
 func (h *takenHosts) search(t *balancer.Table, u *tenantDirectory) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.with != t.Tenants() || time.Since(h.at) > takenHostsFor {
-		h.with, h.at, h.hosts = t.Tenants(), time.Now(), nil
+	if now := weak.Make(t.Tenants()); h.with != now || time.Since(h.at) > takenHostsFor {
+		h.with, h.at, h.hosts = now, time.Now(), nil
 		for host := range u.knownHosts {
 			if loserOf(t, host) != "" {
 				h.hosts = append(h.hosts, host)

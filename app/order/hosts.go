@@ -45,7 +45,8 @@ func ownHosts() Kind {
 right, Jetway orders the certificate. From then on, it checks the host by itself.
 
 If a new tenant in a database or service has the name of a deleted one, run
-"jetway tenants refresh" first. While that fails, the command tries again.`,
+"jetway tenants refresh" first. While the directory is down, the command tries
+again for 15 minutes.`,
 			Example: "  jetway tenants check acme shop.acme.com",
 			Print:   func(r Response) []string { return HostLines(&r.(*HostResult).Status) }}},
 	}

@@ -170,7 +170,7 @@ func importTenants(c *Call, in *struct {
 	}
 	if !c.usesStore() && !c.dryRun { // a copy that is newer than a deletion counts as a new tenant
 		if err := c.Store.WithoutEarlier(c.Store.Ask(c, store.Question{})).Err(); err != nil {
-			return nil, &Refusal{http.StatusServiceUnavailable, fmt.Errorf(`%w; one of them may have deleted a tenant of this file; start it, or run "jetway peers forget"`, err)}
+			return nil, &Refusal{http.StatusServiceUnavailable, fmt.Errorf(`%w; one of them may have deleted a tenant of this file; start it, or take it out of standby.peers and run "jetway peers forget"`, err)}
 		}
 	}
 	outdated, err := c.removedCopies(in.Tenants)

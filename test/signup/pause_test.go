@@ -141,3 +141,16 @@ func TestRollbackBesideEarlierCutover(t *testing.T) {
 	b.must(t, "POST", "/tenants/acme/cutover/finish?id=cutover-1", "")
 	contains(t, b.call("POST", "/config/rollback", id).text, "cutover of acme may have ended")
 }
+
+func TestRollbackAfterMissedCutover(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	all := startWithFile(t, 2)
+	link := func(state harness.Link) { all[0].toPeer.Set(state); all[1].toPeer.Set(state) }
+	id := all[0].commit(all[0].conf + "# changed\n")
+	link(harness.Closed)
+	all[1].mustRun(t, "move", "acme", "--to", "private", "--cutover", "--without", "lb1", "--", "true")
+	link(harness.Open)
+	harness.Eventually(t, "lb1 knows the cutover", func() bool { return strings.Contains(all[0].get("acme.app.test", ""), "private") })
+	contains(t, all[0].call("POST", "/config/rollback", id).text, "cutover of acme may have ended")
+}

@@ -86,3 +86,17 @@ func TestRemovalWhileStoppedEndsKeys(t *testing.T) {
 	contains(t, b.get("bolt.app.test", "key-of-bolt"), "shared bolt")
 	contains(t, b.get("acme.app.test", "key-of-acme"), "401")
 }
+
+// TestRemovalThatIsTakenBack: Jetway has never seen it, so the key lives.
+func TestRemovalThatIsTakenBack(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1, "acme")[0]
+	b.Stop()
+	b.mustRun(t, "tenants", "remove", "acme")
+	b.WriteFile(t, "tenants.csv", "name,id\nacme,1\nbolt,2\ncore,3\n")
+	b.WriteFile(t, "api-keys.csv", keysOf("acme"))
+	b.StartAgain(t)
+	settle(t, b)
+	contains(t, b.get("acme.app.test", "key-of-acme"), "shared acme")
+}
