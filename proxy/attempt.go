@@ -317,7 +317,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		a.reportComplete()
 		a.stopHelpers()
 		a.noteForbiddenBody()
-		reuse = err == nil && a.head.Status == 304 && a.head.KeepAlive() && a.input.Len() == 0 && !a.mayGetForbiddenBody() && mc.hasNothingDecrypted()
+		reuse = err == nil && a.head.Status == 304 && a.head.KeepAlive() && a.input.Len() == 0 && !a.mayGetForbiddenBody() && !a.mayHaveUnreadBody() && mc.hasNothingDecrypted()
 		return filterReplied, true
 	}
 	if f = a.forwardResponse(); f == noFault {
@@ -334,7 +334,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	}
 	a.noteForbiddenBody()
 	reuse = f == noFault && err == nil && (r.complete || a.upload.complete) && a.head.KeepAlive() && a.body.Framing != http1.UntilClose &&
-		a.input.Len() == 0 && !a.mayGetForbiddenBody() && mc.hasNothingDecrypted()
+		a.input.Len() == 0 && !a.mayGetForbiddenBody() && !a.mayHaveUnreadBody() && mc.hasNothingDecrypted()
 	if reuse {
 		mc.setIdleTimeout(keepAlive)
 	}

@@ -88,3 +88,18 @@ func TestOtherInvalidResponseKeepsConnectionsAfterHead(t *testing.T) {
 		t.Errorf("the connections are from %q and %q", a, b)
 	}
 }
+
+// TestBodyOfGetEndsConnection: Python's http.server would take it for the next request.
+func TestBodyOfGetEndsConnection(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		w.Header().Set("X-From", r.RemoteAddr)
+	}})
+	client := s.dial()
+	for _, method := range []string{"GET", "HEAD"} {
+		if first, next := client.ask(method+" /\n\nbody").Header.Get("X-From"), client.ask("GET /").Header.Get("X-From"); first == next {
+			t.Errorf("the request after %s has its connection %q", method, first)
+		}
+	}
+}

@@ -90,6 +90,13 @@ func (a *attempt) mayGetForbiddenBody() bool {
 	return a.head.AnnouncesForbiddenBody()
 }
 
+// mayHaveUnreadBody reports whether the request is a GET or HEAD with a body. Some members do not read that, and take it for the
+// beginning of the next request, which can be another tenant's.
+func (a *attempt) mayHaveUnreadBody() bool {
+	h := &a.request.head
+	return (h.Chunked || h.ContentLength > 0) && (string(h.Method) == "GET" || string(h.Method) == "HEAD") && !a.mc.authenticated
+}
+
 // responseRecord returns the record of the endpoint, and creates it if needed.
 func (p *endpointPool) responseRecord() *responseRecord {
 	if p.responses.Load() == nil {
