@@ -69,7 +69,9 @@ type ClusterConfig struct {
 	MemberProtocol MemberProtocol `key:"member_protocol" words:"http/1.1,h2" default:"http/1.1"`
 	// TLS between Jetway and members; this does not switch it on, see `member_scheme`; a `unix:` member gets it only with `member_scheme: https`. A new certificate counts at once, even if it is not valid yet
 	MemberTLS MemberTLS `key:"member_tls"`
-	// false: each request gets a new connection to its member, so that no POST is lost when a member closes idle ones, as in its reload; only for http/1.1
+	// false: each request gets a new connection to its member, so that no POST is lost when a member closes idle ones, as in its reload; only for http/1.1.
+	// Set it too if members respond without reading a request's body, and then take that for the next request, as Python's http.server does. After
+	// a GET or HEAD with a body, Jetway always closes the connection
 	NoKeepAlive bool `key:"member_keep_alive" words:"true,false"`
 	// Jetway receives a request body without a length completely, and sends it with Content-Length, as uWSGI needs it; such a
 	// body above this size gets 413; 0B: it passes on the body as it arrives

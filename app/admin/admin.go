@@ -80,7 +80,8 @@ type Config struct {
 	// lines of `TOKEN`, `NAME TOKEN` or `NAME TOKEN read`, see `jetway keygen admin`; empty: operators use the admin
 	// socket.
 	// A line that begins with `#` is a comment, and so is one of several words that begins with `;`, `//`, `--` or `REM`. A divider or an e-mail address is ignored with a warning; other words of
-	// 16 bytes or more count as a token, with a warning
+	// 16 bytes or more count as a token, with a warning.
+	// A load balancer with an empty folder and no peer gives 401 for the tokens of `jetway tokens`
 	TokenFile string `key:"token_file" is:"file" check:"tokens"`
 	// the admin socket, through which operators on this machine use the API; empty: /run/jetway-NAME.sock, or a folder
 	// of the user of Jetway, see [who can use it](admin-api.md#who-can-use-it); set it for commands of other users, or of a unit with its own `RuntimeDirectory`

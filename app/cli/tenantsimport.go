@@ -26,7 +26,12 @@ It checks 5,000 rows at a time, so move a host to another tenant in a smaller fi
 Of their first 500 new names, it notes those that "jetway tenants add" refuses.
 
 Do not import the export of a test system into production. Both then give out the
-same IDs, and its deleted names end the tokens of tenants with these names.`,
+same IDs, and its deleted names end the tokens of tenants with these names.
+
+An export has no revoked keys, so a new store takes them again from an older
+file. An import counts also where it changes nothing: it undoes the earlier
+changes of a peer that is away. Repeat an interrupted one only at the same load
+balancer, once that runs again; elsewhere it can make each tenant twice.`,
 		Example: "  jetway tenants import more.csv\n  jetway tenants import --store tenants.csv"}
 	c.Flags().Bool("store", false, "into the store, before the configuration changes to it")
 	one := func(_ *cobra.Command, args []string) error {

@@ -63,7 +63,7 @@ amounts: [`+amount+`]}, services: {`+service+`: {hosts: ["*.app.test"], domains:
 	for pattern, takes := range map[string]bool{"www.acme.test": true, "www.acme.test/shop": true, `"*.acme.test"`: true, "acme.test": false, `"*"`: false} {
 		write("gold: {}", private+"}}, site: {hosts: ["+pattern+"], domains: {site: {}")
 		got, _ := lb.reloader.dryRun()
-		if n := strings.Count(got, "do not count there: www.acme.test"); n > 1 || n == 1 != takes {
+		if n := strings.Count(got, "may not count there: www.acme.test"); n > 1 || n == 1 != takes {
 			t.Errorf("%s: %q", pattern, got)
 		}
 		if takes && lb.reloader.reloadLocked(admin.Requester{}, causeFileChanged) == nil {
