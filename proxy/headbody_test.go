@@ -97,7 +97,7 @@ func TestBodyOfGetEndsConnection(t *testing.T) {
 		w.Header().Set("X-From", r.RemoteAddr)
 	}})
 	client := s.dial()
-	for _, method := range []string{"GET", "HEAD"} {
+	for _, method := range []string{"GET", "HEAD", "DELETE", "OPTIONS"} {
 		if first, next := client.ask(method+" /\n\nbody").Header.Get("X-From"), client.ask("GET /").Header.Get("X-From"); first == next {
 			t.Errorf("the request after %s has its connection %q", method, first)
 		}

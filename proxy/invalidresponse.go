@@ -90,11 +90,14 @@ func (a *attempt) mayGetForbiddenBody() bool {
 	return a.head.AnnouncesForbiddenBody()
 }
 
-// mayHaveUnreadBody reports whether the request is a GET or HEAD with a body. Some members do not read that, and take it for the
-// beginning of the next request, which can be another tenant's.
+// mayHaveUnreadBody reports whether the request has a body for which its method has no use (RFC 9110, 9.3). Some members do not
+// read that, and take it for the beginning of the next request, which can be another tenant's.
 func (a *attempt) mayHaveUnreadBody() bool {
-	h := &a.request.head
-	return (h.Chunked || h.ContentLength > 0) && (string(h.Method) == "GET" || string(h.Method) == "HEAD") && !a.mc.authenticated
+	switch h := &a.request.head; string(h.Method) {
+	case "GET", "HEAD", "DELETE", "OPTIONS", "TRACE":
+		return (h.Chunked || h.ContentLength > 0) && !a.mc.authenticated
+	}
+	return false
 }
 
 // responseRecord returns the record of the endpoint, and creates it if needed.
