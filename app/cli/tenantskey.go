@@ -329,13 +329,16 @@ needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
 		if failed := editKeysFile(path, false, func(f *tenant.KeysFile) (bool, error) { f.Remove(hash); return true, nil }); failed != nil {
 			return errors.Join(err, failed)
 		}
+		if err != nil { // Jetway reads this at its next start or reload
+			err = errors.Join(err, order.NoteEdit(path, order.Edit{Command: c.CommandPath() + " " + hash.String()[:keyIDLength], Ended: []string{hash.String()}}))
+		}
 		fmt.Fprintf(c.OutOrStdout(), "key %.*s is removed from %s\n", keyIDLength, hash, path)
 		if cfg, _ := config.Outline(cl.file); err != nil && cfg != nil && hasOthers(cfg) {
 			return fmt.Errorf("the other load balancers still accept the key; run \"jetway tenants key revoke %s\" on one of them, with all these digits, because the file no longer has the key: %w", hash, err)
 		} else if err == nil {
 			return nil // the order has ended the key, whatever becomes of the file
 		}
-		fmt.Fprintf(c.ErrOrStderr(), "no running Jetway was told: %v; an older keys file brings the key back, until you run \"jetway tenants key revoke %s\" while Jetway runs (warning)\n", err, hash)
+		fmt.Fprintf(c.ErrOrStderr(), "no running Jetway was told: %v; it ends the key for good at its next start or reload, unless an older copy replaces that whole folder; then run \"jetway tenants key revoke %s\" (warning)\n", err, hash)
 		return requireReloading(c, cl.file)
 	}
 	return c

@@ -273,6 +273,18 @@ func (k *orderKeeper) endKeysMadeHere() {
 	}
 }
 
+// endKeysRevokedUnheard ends the keys that "jetway tenants key revoke" could only remove from their file.
+func (k *orderKeeper) endKeysRevokedUnheard() {
+	edits, _ := order.ReadEdits(k.lb.tenants.current().cfg.KeysFile)
+	for _, e := range edits.List() {
+		for _, text := range e.Ended {
+			if hash, isKey := tenant.ParseKeyHash(text); isKey {
+				k.EndKeys([]tenant.KeyHash{hash})
+			}
+		}
+	}
+}
+
 // missingMax limits tenantDirectory.missing.
 const missingMax = 10_000
 

@@ -269,6 +269,9 @@ func (k *orderKeeper) runUsage(ctx context.Context) error {
 func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	k.reviewing.Lock()
 	defer k.reviewing.Unlock()
+	if next != nil {
+		k.endKeysRevokedUnheard()
+	}
 	k.takeDeletionsLocked(k.lb.tenants.current().list)
 	tenants := k.lb.router.Table().Tenants()
 	removed := sync.OnceValue(func() map[tenant.ID]bool {

@@ -21,7 +21,7 @@ type Edit struct {
 	Tenants []string    `json:"tenants,omitempty"`
 	Removed []tenant.ID `json:"removed,omitempty"`
 	Key     string      `json:"key,omitempty"`   // the hash of a new API key
-	Ended   []string    `json:"ended,omitempty"` // the hashes of the removed tenants' keys
+	Ended   []string    `json:"ended,omitempty"` // the hashes of keys that are revoked, or of removed tenants
 	// The tenant of Key, as the tenants file had it.
 	Owner string     `json:"owner,omitempty"`
 	Who   tenant.Who `json:"who,omitzero"`

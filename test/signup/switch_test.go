@@ -1,6 +1,7 @@
 package signup
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"strings"
 	"testing"
@@ -99,4 +100,17 @@ func TestRemovalThatIsTakenBack(t *testing.T) {
 	b.StartAgain(t)
 	settle(t, b)
 	contains(t, b.get("acme.app.test", "key-of-acme"), "shared acme")
+}
+
+// TestRevocationWhileStoppedLasts: an old copy of the keys file does not bring the key back, even before the next start.
+func TestRevocationWhileStoppedLasts(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1, "acme", "bolt")[0]
+	b.Stop()
+	b.mustRun(t, "tenants", "key", "revoke", fmt.Sprintf("%x", sha256.Sum256([]byte("key-of-acme"))))
+	b.WriteFile(t, "api-keys.csv", keysOf("acme", "bolt"))
+	b.StartAgain(t)
+	contains(t, b.get("acme.app.test", "key-of-acme"), "401")
+	contains(t, b.get("bolt.app.test", "key-of-bolt"), "shared bolt")
 }
