@@ -111,6 +111,7 @@ func TestRevocationWhileStoppedLasts(t *testing.T) {
 	b.mustRun(t, "tenants", "key", "revoke", fmt.Sprintf("%x", sha256.Sum256([]byte("key-of-acme"))))
 	b.WriteFile(t, "api-keys.csv", keysOf("acme", "bolt"))
 	b.StartAgain(t)
+	settle(t, b)
 	contains(t, b.get("acme.app.test", "key-of-acme"), "401")
 	contains(t, b.get("bolt.app.test", "key-of-bolt"), "shared bolt")
 }
