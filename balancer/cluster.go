@@ -55,6 +55,8 @@ type ClusterState struct {
 	Unavailable atomic.Uint64
 	// WhileClosed counts the requests that found no member while the cluster IsClosed. They are in Responses or Unavailable too.
 	WhileClosed atomic.Uint64
+	// LogsInConnections says that a member has asked for a login that counts for a connection, such as NTLM.
+	LogsInConnections atomic.Bool
 
 	// picker is the latest one, and pickerMembers is a hash of its policy and its
 	// members. Router.mu guards both.

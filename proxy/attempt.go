@@ -301,7 +301,11 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	}
 	c.setWaitingForClientSince(respondedAt) // the client must read the response, then send its next request
 	a.reportHeaders(from)
-	mc.authenticated = mc.authenticated || a.head.AuthenticatesConnection() || r.authenticatesConnection()
+	if a.head.AuthenticatesConnection() {
+		mc.authenticated = true
+		r.decision.Cluster.State.LogsInConnections.Store(true)
+	}
+	mc.authenticated = mc.authenticated || r.authenticatesConnection()
 	keepAlive := a.head.KeepAliveSeconds()
 	if a.head.Status == 101 {
 		r.flight.responded()

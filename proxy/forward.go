@@ -72,7 +72,7 @@ func (a *attempt) forwardResponse() fault {
 	}
 	r.flight.responded()
 	w.holdsEnd = a.upload.goesOn && r.conn.carrier != nil
-	expectsRest := a.upload.goesOn && (a.head.KeepAlive() || a.mc.pool.endpoint.NoKeepAlive) // else the client may stop, as it would at the member
+	expectsRest := a.upload.goesOn && (a.head.KeepAlive() || a.mc.pool.endpoint.NoKeepAlive || a.request.asksMemberToClose()) // else the client may stop, as it would at the member
 	w.closesConn = r.isLast() || !expectsRest && !a.upload.memberHasRequest() || unknownLength && r.head.HTTP10
 	w.status, w.started, r.phase = a.head.Status, true, phaseResponse
 	if w.memory = streamMemory; a.mc.isStream {

@@ -94,12 +94,24 @@ func TestBodyOfGetEndsConnection(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
-		w.Header().Set("X-From", r.RemoteAddr)
+		if w.Header().Set("X-From", r.RemoteAddr); r.Close {
+			w.Header().Set("X-Closes", "yes")
+		} else if r.URL.Path == "/login" {
+			w.Header().Set("WWW-Authenticate", "NTLM")
+		}
 	}})
 	client := s.dial()
-	for _, method := range []string{"GET", "HEAD", "DELETE", "OPTIONS"} {
-		if first, next := client.ask(method+" /\n\nbody").Header.Get("X-From"), client.ask("GET /").Header.Get("X-From"); first == next {
-			t.Errorf("the request after %s has its connection %q", method, first)
+	f := func(head string, closes bool) {
+		t.Helper()
+		first, next := client.ask(head+"\n\nbody").Header, client.ask("GET /").Header
+		if (first.Get("X-From") != next.Get("X-From")) != closes || (first.Get("X-Closes") != "") != closes {
+			t.Errorf("%q: %v, and then %v", head, first, next)
 		}
 	}
+	for _, head := range []string{"GET /", "HEAD /", "DELETE /", "OPTIONS /", "GET /\nAuthorization: NTLM abc"} {
+		f(head, true)
+	}
+	f("POST /", false)
+	client.ask("GET /login")
+	f("DELETE /\nAuthorization: NTLM abc", false)
 }

@@ -90,14 +90,28 @@ func (a *attempt) mayGetForbiddenBody() bool {
 	return a.head.AnnouncesForbiddenBody()
 }
 
-// mayHaveUnreadBody reports whether the request has a body for which its method has no use (RFC 9110, 9.3). Some members do not
+// hasUselessBody reports whether the request has a body for which its method has no use (RFC 9110, 9.3). Some members do not
 // read that, and take it for the beginning of the next request, which can be another tenant's.
-func (a *attempt) mayHaveUnreadBody() bool {
-	switch h := &a.request.head; string(h.Method) {
+func (r *request) hasUselessBody() bool {
+	if !r.head.Chunked && r.head.ContentLength <= 0 {
+		return false
+	}
+	switch string(r.head.Method) {
 	case "GET", "HEAD", "DELETE", "OPTIONS", "TRACE":
-		return (h.Chunked || h.ContentLength > 0) && !a.mc.authenticated
+		return true
 	}
 	return false
+}
+
+// asksMemberToClose reports whether the member gets "Connection: close". A login needs its connection, but a client's word is no login.
+func (r *request) asksMemberToClose() bool {
+	c := r.decision.Cluster
+	return c != nil && r.head.Upgrade == "" && (c.Config.NoKeepAlive || r.hasUselessBody() && !c.State.LogsInConnections.Load())
+}
+
+// mayHaveUnreadBody reports whether the connection must end because of a useless body.
+func (a *attempt) mayHaveUnreadBody() bool {
+	return a.request.hasUselessBody() && !(a.mc.authenticated && a.request.decision.Cluster.State.LogsInConnections.Load())
 }
 
 // responseRecord returns the record of the endpoint, and creates it if needed.

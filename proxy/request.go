@@ -214,7 +214,7 @@ func (r *request) writeHead() {
 	r.head.WithTrailers = r.memberGetsTrailers()
 	b := slices.Grow(r.toMember[:0], r.headBytes+addedHeaderBytes)
 	b = r.appendExpect(r.appendHead(b, r.filters.Target(target), r.decision.Tenant.Outcome == tenant.None))
-	if c := r.decision.Cluster; c != nil && c.Config.NoKeepAlive && r.head.Upgrade == "" {
+	if r.asksMemberToClose() {
 		b = append(b, "Connection: close\r\n"...)
 	}
 	b = r.filters.EditHead(r.AppendAddedHeaders(b))
