@@ -81,9 +81,9 @@ func (r *request) splitOwnURL(url []byte) (origin, path []byte, ok bool) {
 	return origin, path, isOwnPort && http1.SameHost(bytes.TrimSuffix(host, []byte(".")), r.head.Host)
 }
 
-// clientPath returns a path of the member, which can have a query, as the client must have it.
+// clientPath returns a path of the member, which can have a query, as the client must have it. A cookie is never for a neighbour.
 func (r *request) clientPath(path []byte, ofCookie bool) []byte {
-	if old, new, ok := r.filters.Prefixes(); ok && (r.isInFolderOfRequest(path, old, new, ofCookie) || !r.leadsToNeighbour(path, new)) {
+	if old, new, ok := r.filters.Prefixes(); ok && (ofCookie || r.isInFolderOfRequest(path, old, new) || !r.leadsToNeighbour(path, new)) {
 		path = replaceParent(path, new, old, ofCookie)
 	}
 	if own := r.ownPath(); own != "" {
@@ -96,7 +96,7 @@ func (r *request) clientPath(path []byte, ofCookie bool) []byte {
 
 // isInFolderOfRequest reports whether a path of the member begins with the same name as the one that it has got. Then it is the
 // application's own, although a neighbour has that name too. But a redirect to the very same path is meant for the neighbour.
-func (r *request) isInFolderOfRequest(target []byte, old, new string, ofCookie bool) bool {
+func (r *request) isInFolderOfRequest(target []byte, old, new string) bool {
 	if i := bytes.IndexAny(target, "?#"); i >= 0 {
 		target = target[:i]
 	}
@@ -107,7 +107,7 @@ func (r *request) isInFolderOfRequest(target []byte, old, new string, ofCookie b
 	asked, isBelow := bytes.CutPrefix(r.routing.Path[len(old):], []byte("/"))
 	folder, _, _ := bytes.Cut(path, []byte("/"))
 	askedFolder, _, _ := bytes.Cut(asked, []byte("/"))
-	return isOwn && isBelow && len(folder) > 0 && isBelowEscaped(folder, string(askedFolder)) && (ofCookie || !bytes.Equal(path, asked))
+	return isOwn && isBelow && len(folder) > 0 && isBelowEscaped(folder, string(askedFolder)) && !bytes.Equal(path, asked)
 }
 
 // replaceParent replaces parent at the beginning of a path with prefix.

@@ -60,7 +60,7 @@ func TestPathsInResponses(t *testing.T) {
 	stays("/kept", "Location", "http://app.test/cart")
 	stays("/shop", "Refresh", "5")
 	stays("/shop", "Set-Cookie", "__Host-a=b; Path=/; Secure")
-	stays("/shop", "Set-Cookie", "a=b; Path=/dex")
+	f("/shop", "Set-Cookie", "a=b; Path=/dex", "a=b; Path=/shop/dex")
 	stays("/shop", "Location", "https://app.test/dex/auth?a")
 	f("/shop/dex", "Set-Cookie", "a=b; Path=/dex", "a=b; Path=/shop/dex")
 	f("/shop/dex", "Location", "/dex/login?a", "/shop/dex/login?a")
