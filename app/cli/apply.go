@@ -51,6 +51,7 @@ changes. Of two commands at the same time, one or both fail; run yours again.
 
 If a command such as "jetway tenants add" has changed the file of a load balancer,
 and the new file lacks that change, nothing changes either, unless you add --force.
+A load balancer without others notes only removals for this.
 
 Once an apply has had such a change, a later one with an older copy undoes it
 like any other edit. So always begin with the files in use.
@@ -380,7 +381,7 @@ func (a *rollout) decide(ctx context.Context, dry bool) error {
 		}
 	}
 	switch first := a.targets[0]; {
-	case len(drops) > 0 && len(a.targets) > 1 && !a.force:
+	case len(drops) > 0 && !a.force:
 		return fmt.Errorf("the new files lack what these commands have changed; nothing was changed:\n%s\nMake the same changes in the new files, or add --force to drop them", strings.Join(drops, "\n"))
 	case dry:
 	default:

@@ -329,10 +329,13 @@ needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
 		if failed := editKeysFile(path, false, func(f *tenant.KeysFile) (bool, error) { f.Remove(hash); return true, nil }); failed != nil {
 			return errors.Join(err, failed)
 		}
-		if err != nil { // Jetway reads this at its next start or reload
-			err = errors.Join(err, order.NoteEdit(path, order.Edit{Command: c.CommandPath() + " " + hash.String()[:keyIDLength], Ended: []string{hash.String()}}))
-		}
 		fmt.Fprintf(c.OutOrStdout(), "key %.*s is removed from %s\n", keyIDLength, hash, path)
+		if err != nil { // Jetway reads both notes at its next start or reload, when it can have another keys file
+			note := order.Edit{Command: c.CommandPath() + " " + hash.String()[:keyIDLength], Ended: []string{hash.String()}}
+			if first, second := order.NoteEdit(path, note), order.NoteEdit(cl.file, note); first != nil && second != nil {
+				return fmt.Errorf("an older keys file would bring the key back; run \"jetway tenants key revoke %s\" while Jetway runs: %w", hash, errors.Join(err, first))
+			}
+		}
 		if cfg, _ := config.Outline(cl.file); err != nil && cfg != nil && hasOthers(cfg) {
 			return fmt.Errorf("the other load balancers still accept the key; run \"jetway tenants key revoke %s\" on one of them, with all these digits, because the file no longer has the key: %w", hash, err)
 		} else if err == nil {

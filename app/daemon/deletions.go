@@ -254,7 +254,10 @@ func (k *orderKeeper) endKeysMadeHere() {
 	u := k.lb.tenants.current()
 	removals, _ := order.ReadEdits(u.cfg.TenantsFile)
 	for _, e := range removals.List() {
-		isBack := slices.ContainsFunc(e.Tenants, func(name string) bool { return slices.Contains(e.Removed, k.whoHas(name).ID) }) // from a backup
+		isBack := slices.ContainsFunc(e.Tenants, func(name string) bool { // from a backup, and not a new tenant with the old ID
+			who := k.whoHas(name)
+			return who.Since == 0 && slices.Contains(e.Removed, who.ID)
+		})
 		for _, text := range e.Ended {
 			if hash, isKey := tenant.ParseKeyHash(text); isKey && !isBack {
 				k.EndKeys([]tenant.KeyHash{hash})
@@ -274,9 +277,10 @@ func (k *orderKeeper) endKeysMadeHere() {
 }
 
 // endKeysRevokedUnheard ends the keys that "jetway tenants key revoke" could only remove from their file.
-func (k *orderKeeper) endKeysRevokedUnheard() {
-	edits, _ := order.ReadEdits(k.lb.tenants.current().cfg.KeysFile)
-	for _, e := range edits.List() {
+func (k *orderKeeper) endKeysRevokedUnheard(cfg *config.Config) {
+	ofKeys, _ := order.ReadEdits(cfg.Tenants.Directory.KeysFile) // the next reload reads them again
+	ofConfig, _ := order.ReadEdits(cfg.File)
+	for _, e := range slices.Concat(ofKeys.List(), ofConfig.List()) {
 		for _, text := range e.Ended {
 			if hash, isKey := tenant.ParseKeyHash(text); isKey {
 				k.EndKeys([]tenant.KeyHash{hash})

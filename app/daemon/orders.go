@@ -270,7 +270,7 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	k.reviewing.Lock()
 	defer k.reviewing.Unlock()
 	if next != nil {
-		k.endKeysRevokedUnheard()
+		k.endKeysRevokedUnheard(next)
 	}
 	k.takeDeletionsLocked(k.lb.tenants.current().list)
 	tenants := k.lb.router.Table().Tenants()

@@ -115,3 +115,32 @@ func TestRevocationWhileStoppedLasts(t *testing.T) {
 	contains(t, b.get("acme.app.test", "key-of-acme"), "401")
 	contains(t, b.get("bolt.app.test", "key-of-bolt"), "shared bolt")
 }
+
+// TestRevocationWhileStoppedMeetsOtherFile: the next start has another keys file.
+func TestRevocationWhileStoppedMeetsOtherFile(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1, "acme", "bolt")[0]
+	b.Stop()
+	b.mustRun(t, "tenants", "key", "revoke", fmt.Sprintf("%x", sha256.Sum256([]byte("key-of-acme"))))
+	b.WriteFile(t, "other-keys.csv", keysOf("acme", "bolt"))
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "directory: {", "directory: {keys_file: other-keys.csv, ", 1))
+	b.StartAgain(t)
+	settle(t, b)
+	contains(t, b.get("acme.app.test", "key-of-acme"), "401")
+	contains(t, b.get("bolt.app.test", "key-of-bolt"), "shared bolt")
+}
+
+// TestNewTenantWithOldIDGetsNoKey: both changes happen while Jetway is stopped.
+func TestNewTenantWithOldIDGetsNoKey(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1, "acme", "bolt")[0]
+	b.Stop()
+	b.mustRun(t, "tenants", "remove", "acme")
+	b.mustRun(t, "tenants", "add", "acme", "--id", "1")
+	b.WriteFile(t, "api-keys.csv", keysOf("acme", "bolt"))
+	b.StartAgain(t)
+	settle(t, b)
+	contains(t, b.get("acme.app.test", "key-of-acme"), "401")
+}
