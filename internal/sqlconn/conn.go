@@ -77,6 +77,7 @@ func (c *conn) failure(ctx context.Context, err error) error {
 		c.host.avoid()
 		c.isSpoiled.Store(true)
 	case lastsForSession(err):
+		c.host.avoid()
 		c.isSpoiled.Store(true)
 	case !isOfServer(err): // after some, as of TLS, lib/pq calls the connection valid but refuses all further queries
 		c.isSpoiled.Store(true)

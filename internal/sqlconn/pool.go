@@ -33,6 +33,8 @@ type Options struct {
 	CheckAfter time.Duration
 	// GiveUpAfter is the time after which no caller waits for a query; 0: unknown. MySQL ends the query a little later.
 	GiveUpAfter time.Duration
+	// GoBackAfter is how often an earlier host of the list is tried again while a later one works, which can be a replica that lags; 0: never.
+	GoBackAfter time.Duration
 }
 
 const (
@@ -54,6 +56,7 @@ type pool struct {
 	idle       []*conn        // the last used at the end
 	waiting    []chan<- offer // the oldest first
 	lastErr    error          // of the last attempt to connect
+	newest     *conn          // the last that was made
 }
 
 // offer is what a waiting caller gets.
@@ -155,7 +158,13 @@ func (p *pool) connectLocked() {
 		defer p.mu.Unlock()
 		p.connecting--
 		if p.lastErr = err; err == nil {
-			c.pool = p
+			c.pool, p.newest = p, c
+			for _, other := range slices.Clone(p.idle) {
+				if p.isLeftLocked(other) && p.removeIdleLocked(other) {
+					other.end()
+					p.total--
+				}
+			}
 			p.offerLocked(c)
 			for range p.lackingLocked(c) {
 				p.connectLocked()
@@ -247,11 +256,38 @@ func (p *pool) giveBack(c *conn) {
 		p.discard(c, true)
 	case p.Lifetime > 0 && time.Since(c.madeAt) >= p.Lifetime:
 		p.discard(c, false)
+	case p.goesBackFrom(c):
+		p.discard(c, false)
 	default:
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.offerLocked(c)
 	}
+}
+
+// goesBackFrom reports whether to close c in favour of an earlier host. To find out whether one works again, it sometimes makes
+// one more connection, for which no caller has to wait.
+func (p *pool) goesBackFrom(c *conn) bool {
+	if p.GoBackAfter == 0 || p.hosts.isRandom || c.host == p.hosts.all[0] {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.isLeftLocked(c) {
+		return true
+	} else if p.connecting > 0 || p.lastErr != nil || time.Since(p.newest.madeAt) < p.GoBackAfter {
+		return false
+	}
+	if p.total >= p.Connections {
+		return true // which makes room
+	}
+	p.connectLocked()
+	return false
+}
+
+// isLeftLocked reports whether the newest connection has an earlier host than c.
+func (p *pool) isLeftLocked(c *conn) bool {
+	return p.GoBackAfter > 0 && !p.hosts.isRandom && slices.Index(p.hosts.all, p.newest.host) < slices.Index(p.hosts.all, c.host)
 }
 
 // check keeps a connection if it still works.

@@ -238,3 +238,46 @@ func TestNewRightOfMySQL(t *testing.T) {
 		}
 	}
 }
+
+// TestGoesBackToFirstHost: the second one can be a replica that lags.
+func TestGoesBackToFirstHost(t *testing.T) {
+	for _, connections := range []int{1, 4} {
+		synctest.Test(t, func(t *testing.T) {
+			var isDown atomic.Bool
+			h := &hosts{}
+			for _, address := range []string{"first", "second"} {
+				h.all = append(h.all, &host{address: address, login: func(_ context.Context, d *dialer) (driver.Conn, error) {
+					if address == "first" && isDown.Load() {
+						return nil, io.EOF
+					}
+					d.socket, d.unwatch = &socket{Conn: new(net.TCPConn)}, func() bool { return true }
+					return idleConn{}, nil
+				}})
+			}
+			p := &pool{Options: Options{Connections: connections, GoBackAfter: avoidFor}, hosts: h, ctx: t.Context()}
+			after := func(seconds int, want string) {
+				t.Helper()
+				var c *conn
+				for range seconds {
+					time.Sleep(time.Second)
+					c, _ = p.take(t.Context())
+					p.giveBack(c)
+				}
+				if synctest.Wait(); c.host.address != want {
+					t.Errorf("with %d connections, it uses the %s host", connections, c.host.address)
+				}
+			}
+			isDown.Store(true)
+			after(200, "second")
+			isDown.Store(false)
+			after(65, "first")
+		})
+	}
+}
+
+// idleConn always works, and takes no statement.
+type idleConn struct{ driverConn }
+
+func (idleConn) Ping(context.Context) error { return nil }
+func (idleConn) IsValid() bool              { return true }
+func (idleConn) Close() error               { return nil }

@@ -55,7 +55,8 @@ type SQL struct {
 	// or `OFF` writes within a second after another, Jetway can read its open transaction
 	Driver Driver `key:"driver,required" words:"postgres,mysql,sqlite"`
 	// address of the database in the format of its driver; if it comes from an environment variable, such as
-	// `${TENANTS_DSN}`, Jetway never shows it
+	// `${TENANTS_DSN}`, Jetway never shows it. Of several hosts, an earlier one is used again about a minute after its return; Jetway does not notice a replica that lags,
+	// and uses the server's default isolation level
 	DSN string `key:"dsn" is:"secret"`
 	// a file with the DSN, instead of dsn
 	DSNFile string `key:"dsn_file,optional" is:"file" check:"any"` // read by package config
@@ -66,7 +67,7 @@ type SQL struct {
 	// for mysql: PEM, its private key
 	KeyFile string `key:"key_file" is:"file" check:"any"`
 	// returns id, and optionally active and plan, for the name in lower case in place of its single `?`; empty: UM_ID of UM_TENANT by
-	// UM_DOMAIN_NAME; compare a column of UUIDs as text, or other spellings find it too; the ids `042` and `+42` are 42, and members get a text ID without the blanks at its ends
+	// UM_DOMAIN_NAME; compare a column of UUIDs, or of numbers with a 0 in MySQL, as text, or other spellings find it too; the ids `042` and `+42` are 42, and members get a text ID without the blanks at its ends
 	Query string `key:"query"` // with "?" for any driver
 	// returns the name of a tenant and a TARGET/PATH for one of its own hosts, in place of the single `?`, see
 	// [own hosts](tenants.md#own-hosts); empty: tenants have no own hosts

@@ -93,7 +93,7 @@ func (c *SQL) Check() error {
 
 // open does not connect yet. timeout is that of a lookup.
 func (c *SQL) open(timeout time.Duration) (*sql.DB, error) {
-	o := sqlconn.Options{Connections: c.Connections, IdleFor: c.IdleFor, Lifetime: c.Lifetime, Slow: timeout / 2,
+	o := sqlconn.Options{Connections: c.Connections, IdleFor: c.IdleFor, Lifetime: c.Lifetime, Slow: timeout / 2, GoBackAfter: time.Minute,
 		GiveUpAfter: max(timeout, extraTimeoutMin)}
 	hasTLSFiles := c.CAFile != "" || c.CertFile != "" || c.KeyFile != ""
 	switch {
