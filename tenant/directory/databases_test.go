@@ -162,6 +162,18 @@ func TestMariaDBColumns(t *testing.T) {
 	checkColumns(t, cfg)
 	checkExact(t, cfg, "LOWER(name) = LOWER(?)")
 	checkExact(t, cfg, "CONVERT(name USING utf8mb4) COLLATE utf8mb4_general_ci = ?")
+	db.Exec(t, "USE jetway; CREATE TABLE tr (name CHAR(9), org CHAR(9) CHARSET utf8mb4 COLLATE utf8mb4_turkish_ci); INSERT INTO tr VALUES ('acme', 'mini')")
+	turkish, err := openSQL(cfg, time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer turkish.Close()
+	cfg.IssuerIDQuery = "SELECT name FROM tr WHERE org = ?"
+	for id, want := range map[string]error{"mini": nil, "Mini": tenant.ErrNotFound} {
+		if _, err := turkish.issuerIDSource(&cfg)(t.Context(), id); !errors.Is(err, want) {
+			t.Errorf("the ID %s with a Turkish collation: %v", id, err)
+		}
+	}
 	db.Exec(t, "ALTER USER jetway@'127.0.0.1' REQUIRE X509")
 	cfg.CAFile, cfg.CertFile, cfg.KeyFile = dir+"/cert", dir+"/cert", dir+"/key"
 	checkColumns(t, cfg)

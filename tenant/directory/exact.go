@@ -67,8 +67,10 @@ func (d *sqlSource) issuerIDSource(cfg *SQL) tenant.AliasSource {
 		}
 		if other := inOtherCase(id); other == id || isUUID(id) { // the case of a UUID means nothing
 			return name, nil
-		} else if ignoresCase, err := alsoMatches(other, matches); !ignoresCase {
-			return name, err
+		} else if !d.isMySQL() { // there, the other case can be another letter, as "I" is in Turkish
+			if ignoresCase, err := alsoMatches(other, matches); !ignoresCase {
+				return name, err
+			}
 		}
 		ctx, cancel := d.forExtraQuery(ctx)
 		defer cancel()
