@@ -199,12 +199,12 @@ func withoutDecimals(cell string) string {
 }
 
 // activeWords returns how people, databases and the spreadsheets of several languages write yes and no.
-func activeWords() [23][2]string {
+func activeWords() [24][2]string {
 	return [...][2]string{
 		{"true", "false"}, {"1", "0"}, {"yes", "no"}, {"t", "f"}, {"y", "n"}, {"active", "inactive"}, {"on", "off"}, {"enabled", "disabled"},
 		{"-1", "0"}, {"\x01", "\x00"}, {"b'1'", "b'0'"}, {"0x01", "0x00"},
 		{"wahr", "falsch"}, {"ja", "nein"}, {"vrai", "faux"}, {"oui", "non"}, {"verdadero", "falso"}, {"sí", "no"}, {"si", "no"},
-		{"verdadeiro", "falso"}, {"sim", "não"}, {"vero", "falso"}, {"waar", "onwaar"},
+		{"verdadeiro", "falso"}, {"sim", "não"}, {"vero", "falso"}, {"waar", "onwaar"}, {"active", "suspended"},
 	}
 }
 

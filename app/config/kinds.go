@@ -89,7 +89,7 @@ func kinds() map[string]kind {
 		"path pattern":           textKind("path pattern", parseText),
 		"path":                   patternKind("path", 1024, `/[!-:<-~]*`, `a path such as "/" or "/app"`),
 		"new path":               patternKind("path", 1024, `(/|\$[1-9])[!"$-~]*`, "a path that begins with / or $1 and has no spaces, such as /index.php"),
-		"URL path":               patternKind("path", 1024, `/[!"$-~]*`, "a path that begins with / and has no spaces, such as /health?deep=1"),
+		"URL path":               patternKind("path", 1024, `/[!"$-~]*`, "a path that begins with / and has no spaces, such as /v2 or /%C3%BC for /ü"),
 		"rule path":              textKind("path", parseRulePath),
 		"regular expression":     textKind("regular expression", parseRegex),
 		"method":                 patternKind("method", 32, `[A-Z][A-Z_-]*`, "a method in capitals, such as POST"),
