@@ -243,12 +243,16 @@ func TestEndedCutoverVoidsEarlierMove(t *testing.T) {
 	r.rebuildLocked()
 	at := now.UnixMilli()
 	r.opts.Orders.Merge(func(string) tenant.ID { return 5 }, &orders.Record{Tenant: "t5", ChangedAt: at, Places: map[string]orders.Place{"a": {Number: at, Cutover: at, Was: "x"}}})
-	for _, later := range []time.Duration{-time.Second, time.Second} {
-		m := Move{ID: 5, Tenant: "t5", Since: now.Add(later), Service: "a", From: "shared", To: "a1"}
-		if r.Table().IsComplete(&m) != (later < 0) {
-			t.Errorf("a move %v after the cutover", later)
+	f := func(later time.Duration, after int64, isVoid bool) {
+		t.Helper()
+		m := Move{ID: 5, Tenant: "t5", Since: now.Add(later), After: after, Service: "a", From: "shared", To: "a1"}
+		if r.Table().IsComplete(&m) != isVoid {
+			t.Errorf("a move %v after the cutover, which knows the order %d", later, after)
 		}
 	}
+	f(-time.Second, 0, true)
+	f(time.Second, 0, true) // at a load balancer that was away
+	f(time.Second, at, false)
 }
 
 func TestStandInCutover(t *testing.T) {
@@ -263,4 +267,28 @@ func TestStandInCutover(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
+}
+
+// TestCutoverDuringMove: a domain that only the move has chosen can be empty, and its copy would replace the data.
+func TestCutoverDuringMove(t *testing.T) {
+	f := func(to, from string, isDoubtful bool, moves ...string) {
+		t.Helper()
+		cfg := example(t)
+		cfg.Clusters = []ClusterConfig{cluster(t, "s", "home", "worker", "*", "a.test"), cluster(t, "s", "a", "worker", "none", "a.test"), cluster(t, "s", "b", "worker", "none", "a.test")}
+		r := newRouter(t, cfg, member("home", "w", 8001), member("a", "a", 8002), member("b", "b", 8003))
+		for _, move := range moves {
+			if err := giveMove(r, MoveOrder{ID: 5, Tenant: "t5", To: move, Stay: time.Hour}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if p := r.Table().PlanCutover(new(r.Table().Tenants().Peek("t5")), to, ""); p.From["s"] != from || (p.Several != "") != isDoubtful {
+			t.Errorf("to %s after the moves %q: %+v", to, moves, p)
+		}
+	}
+	f("a", "home", false)
+	f("a", "home", false, "a")
+	f("b", "a", true, "a")
+	f("home", "a", true, "a")
+	f("home", "a", true, "a", "")
+	f("a", "home", false, "a", "")
 }

@@ -69,11 +69,11 @@ func (h *Host) serviceOfCutover(record orders.Orders) string {
 	return service
 }
 
-// isVoid reports whether a cutover for a host has come after the move.
+// isVoid reports whether there is a cutover for a host that the load balancer of the move has not known.
 func (t *Table) isVoid(m *Move, h *Host) bool {
 	record := t.orders.Of([]byte(m.Tenant), m.ID)
 	p := record.PlaceIn(h.serviceOfCutover(record))
-	return m.After < p.Cutover && (p.Domain != "" || p.Was != "" && m.Since.UnixMilli() < p.Cutover) // a peer can bring it after the end
+	return m.After < p.Cutover && (p.Domain != "" || p.Was != "") // a peer can bring it after the end
 }
 
 // PlanCutover returns what a cutover of a tenant to a domain would do. service is empty for all that have the domain.
@@ -94,8 +94,13 @@ func (t *Table) PlanCutover(f *tenant.Found, to, service string) orders.Plan {
 		}
 		from := h.servingDomain(f, r.Place)
 		bySplit[h.Service] = bySplit[h.Service] || from != r.domain()
-		if m := t.moveOf(h, f); m != nil && from == to {
-			from = m.From // its sessions can still be there
+		if m := t.moveOf(h, f); m != nil {
+			if from == to {
+				from = m.From // its sessions can still be there
+			}
+			if placed := h.servingDomain(f, t.placeWithoutMove(h, f)); placed != from && !bySplit[h.Service] {
+				p.Several = fmt.Sprintf("because of a move, both %s and %s serve the tenant, and the cutover would copy from %[2]s", placed, from)
+			}
 		}
 		notes, err := t.checkSplits(h, f, from, next)
 		if p.Notes = append(p.Notes, notes...); err != nil {
