@@ -76,8 +76,7 @@ func (c *conn) failure(ctx context.Context, err error) error {
 	case isReadOnly(err): // the address may lead to another server by now, and PgBouncer tells a login what its server once was
 		c.host.avoid()
 		c.isSpoiled.Store(true)
-	case lastsForSession(err):
-		c.host.avoid()
+	case lastsForSession(err): // the host stays, because its other queries work
 		c.isSpoiled.Store(true)
 	case !isOfServer(err): // after some, as of TLS, lib/pq calls the connection valid but refuses all further queries
 		c.isSpoiled.Store(true)

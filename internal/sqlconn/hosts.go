@@ -66,10 +66,12 @@ func (h *hosts) String() string {
 }
 
 // connect returns a connection to the first host that takes it.
-func (h *hosts) connect(ctx context.Context) (*conn, error) {
+func (h *hosts) connect(ctx context.Context) (*conn, error) { return h.connectAmong(ctx, h.inOrder()) }
+
+func (h *hosts) connectAmong(ctx context.Context, list []*host) (*conn, error) {
 	var texts []string
 	var errs []error
-	for _, one := range h.inOrder() {
+	for _, one := range list {
 		c, err := h.connectToAny(ctx, one)
 		if err == nil {
 			one.failedAt.Store(0)
@@ -81,6 +83,14 @@ func (h *hosts) connect(ctx context.Context) (*conn, error) {
 		}
 	}
 	return nil, &explained{"cannot connect to the database " + strings.Join(texts, "; "), errors.Join(append(errs, ErrNoConnection)...)}
+}
+
+// isEarlier reports whether the DSN prefers a to b.
+func (h *hosts) isEarlier(a, b *host) bool {
+	if a.isFallback != b.isFallback {
+		return b.isFallback
+	}
+	return slices.Index(h.all, a) < slices.Index(h.all, b)
 }
 
 func (h *hosts) inOrder() []*host {

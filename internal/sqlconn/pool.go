@@ -56,7 +56,9 @@ type pool struct {
 	idle       []*conn        // the last used at the end
 	waiting    []chan<- offer // the oldest first
 	lastErr    error          // of the last attempt to connect
-	newest     *conn          // the last that was made
+	newest     *host          // of the last connection that was made
+	triedAt    time.Time      // when the earlier hosts were last tried
+	isTrying   bool
 }
 
 // offer is what a waiting caller gets.
@@ -158,14 +160,7 @@ func (p *pool) connectLocked() {
 		defer p.mu.Unlock()
 		p.connecting--
 		if p.lastErr = err; err == nil {
-			c.pool, p.newest = p, c
-			for _, other := range slices.Clone(p.idle) {
-				if p.isLeftLocked(other) && p.removeIdleLocked(other) {
-					other.end()
-					p.total--
-				}
-			}
-			p.offerLocked(c)
+			p.takeNewLocked(c)
 			for range p.lackingLocked(c) {
 				p.connectLocked()
 			}
@@ -181,6 +176,18 @@ func (p *pool) connectLocked() {
 			p.connectLocked()
 		}
 	}()
+}
+
+// takeNewLocked offers a new connection, and closes the idle ones to later hosts.
+func (p *pool) takeNewLocked(c *conn) {
+	c.pool, p.newest, p.triedAt = p, c.host, time.Now()
+	for _, other := range slices.Clone(p.idle) {
+		if p.isLeftLocked(other) && p.removeIdleLocked(other) {
+			other.end()
+			p.total--
+		}
+	}
+	p.offerLocked(c)
 }
 
 // lackingLocked returns how many more connections should be ready, judging by the login of one.
@@ -268,26 +275,38 @@ func (p *pool) giveBack(c *conn) {
 // goesBackFrom reports whether to close c in favour of an earlier host. To find out whether one works again, it sometimes makes
 // one more connection, for which no caller has to wait.
 func (p *pool) goesBackFrom(c *conn) bool {
-	if p.GoBackAfter == 0 || p.hosts.isRandom || c.host == p.hosts.all[0] {
+	if p.GoBackAfter == 0 || p.hosts.isRandom || len(p.hosts.all) == 1 {
 		return false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isLeftLocked(c) {
-		return true
-	} else if p.connecting > 0 || p.lastErr != nil || time.Since(p.newest.madeAt) < p.GoBackAfter {
-		return false
+	if !p.isTrying && !p.isLeftLocked(c) && time.Since(p.triedAt) >= p.GoBackAfter {
+		earlier := slices.DeleteFunc(p.hosts.inOrder(), func(h *host) bool { return !p.hosts.isEarlier(h, c.host) })
+		if p.triedAt, p.isTrying = time.Now(), len(earlier) > 0; p.isTrying {
+			go p.tryHosts(earlier)
+		}
 	}
-	if p.total >= p.Connections {
-		return true // which makes room
+	return p.isLeftLocked(c)
+}
+
+// tryHosts connects to hosts that the pool has left. That needs no room, because the others close if it succeeds.
+func (p *pool) tryHosts(earlier []*host) {
+	c, err := p.hosts.connectAmong(p.ctx, earlier)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.isTrying, p.triedAt = false, time.Now(); err != nil {
+		return
+	} else if p.total >= p.Connections && !p.hosts.isEarlier(c.host, p.newest) { // another connection has found it meanwhile
+		c.end()
+		return
 	}
-	p.connectLocked()
-	return false
+	p.total++
+	p.takeNewLocked(c)
 }
 
 // isLeftLocked reports whether the newest connection has an earlier host than c.
 func (p *pool) isLeftLocked(c *conn) bool {
-	return p.GoBackAfter > 0 && !p.hosts.isRandom && slices.Index(p.hosts.all, p.newest.host) < slices.Index(p.hosts.all, c.host)
+	return p.GoBackAfter > 0 && !p.hosts.isRandom && p.hosts.isEarlier(p.newest, c.host)
 }
 
 // check keeps a connection if it still works.

@@ -245,9 +245,10 @@ func TestGoesBackToFirstHost(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var isDown atomic.Bool
 			h := &hosts{}
-			for _, address := range []string{"first", "second"} {
-				h.all = append(h.all, &host{address: address, login: func(_ context.Context, d *dialer) (driver.Conn, error) {
+			for _, address := range []string{"fallback", "first", "second"} {
+				h.all = append(h.all, &host{address: address, isFallback: address == "fallback", login: func(ctx context.Context, d *dialer) (driver.Conn, error) {
 					if address == "first" && isDown.Load() {
+						<-ctx.Done()
 						return nil, io.EOF
 					}
 					d.socket, d.unwatch = &socket{Conn: new(net.TCPConn)}, func() bool { return true }
@@ -258,9 +259,12 @@ func TestGoesBackToFirstHost(t *testing.T) {
 			after := func(seconds int, want string) {
 				t.Helper()
 				var c *conn
-				for range seconds {
+				for i := range seconds {
 					time.Sleep(time.Second)
-					c, _ = p.take(t.Context())
+					asked := time.Now()
+					if c, _ = p.take(t.Context()); i > 0 && time.Since(asked) > 0 {
+						t.Errorf("with %d connections, a lookup waits for the silent host", connections)
+					}
 					p.giveBack(c)
 				}
 				if synctest.Wait(); c.host.address != want {
@@ -270,7 +274,11 @@ func TestGoesBackToFirstHost(t *testing.T) {
 			isDown.Store(true)
 			after(200, "second")
 			isDown.Store(false)
-			after(65, "first")
+			after(75, "first")
+			after(200, "first")
+			if p.total != 1 {
+				t.Errorf("%d connections are left", p.total)
+			}
 		})
 	}
 }
