@@ -136,6 +136,9 @@ func (x *exchange) recordTrace(total time.Duration) {
 	own := &spans[0]
 	common := r.commonAttributes(method)
 	own.Attributes = append(x.appendRequestAttributes(append(make([]trace.Attribute, 0, 24), common...)), trace.Text("error.type", problem))
+	if method != methodName {
+		own.Attributes = append(own.Attributes, trace.Text("http.request.method_original", r.head.Method))
+	}
 	if h := r.decision.Host; h != nil {
 		route := cmp.Or(r.filters.RulePath(), h.Folder(), "/")
 		own.Name += " " + strings.TrimSuffix(h.Pattern, h.Folder()) + route

@@ -36,8 +36,14 @@ type result struct {
 
 	err               error
 	again             time.Duration // the least time before another try; negative: there must be none
+	isTooLarge        bool
 	refusesEncoding   bool
 	mayRefuseEncoding bool // it gives no reason, or one that only its decoder understands
+}
+
+// hasCollectorOf reports whether other, which can be nil, sends to the same URL with the same headers.
+func (s *Settings) hasCollectorOf(other *Settings) bool {
+	return other != nil && other.url.String() == s.url.String() && maps.EqualFunc(s.headers, other.headers, slices.Equal)
 }
 
 // post sends a body once.
@@ -64,7 +70,9 @@ func (s *Settings) post(ctx context.Context, body []byte, protobuf bool) result 
 	defer response.Body.Close()
 	answer, _ := io.ReadAll(io.LimitReader(response.Body, 64<<10)) // the status decides
 	status := response.StatusCode
-	if status/100 == 2 {
+	if status/100 == 2 && strings.Contains(response.Header.Get("Content-Type"), "html") && bytes.HasPrefix(bytes.TrimSpace(answer), []byte("<")) {
+		return result{again: -1, err: errors.New("it responds with a web page; expected a collector")}
+	} else if status/100 == 2 {
 		rejected, message := partialSuccess(answer)
 		return result{rejected: rejected, message: s.printable(message)}
 	}
@@ -77,6 +85,8 @@ func (s *Settings) post(ctx context.Context, body []byte, protobuf bool) result 
 		}
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		r.again = outbound.RetryAfter(response.Header, retryAfterMax)
+	case http.StatusRequestEntityTooLarge:
+		r.isTooLarge = true
 	case http.StatusUnsupportedMediaType:
 		r.refusesEncoding = true
 	case http.StatusBadRequest, http.StatusNotAcceptable, http.StatusUnprocessableEntity, http.StatusInternalServerError, http.StatusNotImplemented:

@@ -156,3 +156,32 @@ func TestMessageHasNoSecretOfURL(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestWebPageIsNoCollector(t *testing.T) {
+	got := exportTo(t, Config{}, "", func(w http.ResponseWriter, _ bool) { io.WriteString(w, "<!DOCTYPE html><p>Welcome") })
+	if !strings.Contains(got, "sent 0 [cannot send spans to c: it responds with a web page") {
+		t.Error(got)
+	}
+}
+
+// TestBatchSurvives a limit of the size, and a reload while it waits.
+func TestBatchSurvives(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tracer, s := settingsOf(&Config{Endpoint: "http://c"}, "")
+		began, whole := time.Now(), int64(len(tracer.encode(s, make([]Span, batchSpans), false)))
+		s.client.Transport = collector(func(r *http.Request) (*http.Response, error) {
+			w := httptest.NewRecorder()
+			if time.Since(began) < 8*time.Second {
+				tracer.settings.Store(new(*s))
+				w.Header().Set("Retry-After", "8")
+				w.WriteHeader(http.StatusTooManyRequests)
+			} else if r.ContentLength > whole/3 {
+				w.WriteHeader(http.StatusRequestEntityTooLarge)
+			}
+			return w.Result(), nil
+		})
+		if tracer.export(t.Context(), t.Context(), s, make([]Span, batchSpans)); tracer.sent.Load() != batchSpans {
+			t.Errorf("sent %d: %v", tracer.sent.Load(), tracer.Warnings())
+		}
+	})
+}

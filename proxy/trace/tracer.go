@@ -22,6 +22,7 @@ import (
 const (
 	queueRequestsMax  = 4096
 	batchSpans        = 512
+	batchSpansMin     = 32 // of one that is split because the collector finds it too large
 	triesMax          = 4
 	backoffMax        = 30 * time.Second
 	complaintInterval = 5 * time.Minute // between two lines in the log
@@ -164,6 +165,10 @@ func (t *Tracer) export(running, sending context.Context, s *Settings, batch []S
 		if r.err == nil {
 			t.countAccepted(s, r, uint64(len(batch)))
 			return
+		} else if half := len(batch) / 2; r.isTooLarge && half >= batchSpansMin {
+			t.export(running, sending, s, batch[:half])
+			t.export(running, sending, s, batch[half:])
+			return
 		}
 		if text := fmt.Sprintf("cannot send spans to %s: %v", s.url.Host, r.err); t.failure.Swap(&text) == nil {
 			t.log.Warn().Err(r.err).Str("collector", s.url.Host).Msg("cannot send spans; dropping them until the collector works again")
@@ -178,10 +183,10 @@ func (t *Tracer) export(running, sending context.Context, s *Settings, batch []S
 	}
 }
 
-// pause waits, and returns false if Jetway stops or has other settings meanwhile.
+// pause waits, and returns false if Jetway stops or has another collector meanwhile.
 func (t *Tracer) pause(running context.Context, s *Settings, d time.Duration) bool {
 	for ; d > 0; d -= time.Second {
-		if !loop.Pause(running, min(d, time.Second)) || t.Settings() != s {
+		if !loop.Pause(running, min(d, time.Second)) || !s.hasCollectorOf(t.Settings()) {
 			return false
 		}
 	}
