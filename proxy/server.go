@@ -483,6 +483,8 @@ func (s *Server) Warnings(now time.Time) (list []problem.Problem) {
 	}
 	if err := s.accessLogError.Load(); err != nil && *err != nil && s.accessLogWriter.Path() != "" {
 		list = append(list, problem.AccessLog.Sayf("the access log loses lines: %v", *err))
+	} else if s.accessLogWriter.IsStuck() {
+		list = append(list, problem.AccessLog.Say("the access log loses lines, because its file or pipe takes no data"))
 	}
 	return list
 }

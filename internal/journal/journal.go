@@ -166,6 +166,13 @@ func (w *Writer) Stats() Stats {
 	return st
 }
 
+// IsStuck reports whether all buffers are in use, because the file takes no data.
+func (w *Writer) IsStuck() bool {
+	w.buffers.mu.Lock()
+	defer w.buffers.mu.Unlock()
+	return w.buffers.allocated == buffersMax && len(w.buffers.idle) == 0
+}
+
 // Append adds a line, which must end with a newline. It copies line and never
 // waits for the file. It returns false if there is no room. producer selects a
 // shard; any number is possible. Lines of the same producer keep their order.

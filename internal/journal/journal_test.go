@@ -115,12 +115,12 @@ func TestStuckSink(t *testing.T) {
 		if max := (buffersMax + 1) * bufferSize / len(line); taken > max || taken < max/2 {
 			t.Fatalf("%d lines taken while stuck, want at most %d", taken, max)
 		}
-		if st := w.Stats(); st.Dropped != uint64(20000-taken) {
+		if st := w.Stats(); st.Dropped != uint64(20000-taken) || !w.IsStuck() {
 			t.Fatalf("%+v, %d taken", st, taken)
 		}
 		close(s.gate)
 		time.Sleep(time.Second)
-		if !w.Append(1, line) {
+		if w.IsStuck() || !w.Append(1, line) {
 			t.Fatal("no room after the sink came back")
 		}
 		cancel()
