@@ -51,7 +51,7 @@ changes. Of two commands at the same time, one or both fail; run yours again.
 
 If a command such as "jetway tenants add" has changed the file of a load balancer,
 and the new file lacks that change, nothing changes either, unless you add --force.
-A load balancer without others notes only removals for this.
+A load balancer without others notes only removals and new API keys for this.
 
 Once an apply has had such a change, a later one with an older copy undoes it
 like any other edit. So always begin with the files in use.

@@ -117,11 +117,11 @@ func checkImportedIDs(c *cobra.Command, f *tenant.CSVFile, more []tenant.Entry) 
 // noteEdit notes what a command has changed in a file, if anybody will need this.
 func noteEdit(c *cobra.Command, path string, args []string, e order.Edit) {
 	file, _ := c.Flags().GetString("config")
-	if cfg, err := config.Outline(file); err != nil || !hasOthers(cfg) && len(e.Removed) == 0 {
+	if cfg, err := config.Outline(file); err != nil || !hasOthers(cfg) && len(e.Removed) == 0 && e.Key == "" {
 		return
 	}
 	e.Command = c.CommandPath() + " " + args[0]
 	if err := order.NoteEdit(path, e); err != nil {
-		fmt.Fprintf(c.ErrOrStderr(), "cannot note this change, so \"jetway apply\" at another load balancer could drop it: %v (warning)\n", err)
+		fmt.Fprintf(c.ErrOrStderr(), "cannot note this change, so \"jetway apply\" could drop it: %v (warning)\n", err)
 	}
 }

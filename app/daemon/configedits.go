@@ -29,7 +29,10 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 			note(err)
 			then, err := entriesOf(with, path)
 			note(err)
-			drops = edits.Dropped(func(name string) bool { return now[name] != then[name] })
+			drops = edits.Dropped(func(e order.Edit, name string) bool {
+				_, isBack := now[name]
+				return now[name] != then[name] && !(isBack && len(e.Removed) == len(e.Tenants))
+			})
 		}
 	}
 	if isOtherFile(dir.TenantsFile, nextDir.TenantsFile) {
@@ -50,7 +53,7 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 		s.edits[dir.KeysFile] = edits
 		now, err := os.ReadFile(dir.KeysFile) // without it, there is nothing to lose
 		note(err)
-		drops = append(drops, edits.Dropped(func(hash string) bool {
+		drops = append(drops, edits.Dropped(func(_ order.Edit, hash string) bool {
 			return strings.Contains(string(now), hash) && !strings.Contains(strings.ToLower(o.KeysText), hash)
 		})...)
 	}

@@ -144,3 +144,23 @@ func TestNewTenantWithOldIDGetsNoKey(t *testing.T) {
 	settle(t, b)
 	contains(t, b.get("acme.app.test", "key-of-acme"), "401")
 }
+
+// TestApplyWithoutOthers refuses to drop a removal or a new key, and nothing else.
+func TestApplyWithoutOthers(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1, "acme")[0]
+	apply := func(tenants string) string {
+		b.WriteFile(t, "new/loadbalancer.conf", b.conf)
+		b.WriteFile(t, "new/tenants.csv", "name,id\nacme,1\nbolt,2\n"+tenants)
+		b.WriteFile(t, "new/api-keys.csv", keysOf("acme"))
+		_, err := b.run(t, "apply", "-c", "new/loadbalancer.conf")
+		return fmt.Sprint(err)
+	}
+	b.mustRun(t, "tenants", "remove", "core")
+	contains(t, apply("core,3\n"), "tenants remove core")
+	b.mustRun(t, "tenants", "add", "core", "--id", "4")
+	contains(t, apply("core,4\ndora,5\n"), "<nil>")
+	b.mustRun(t, "tenants", "key", "add", "bolt")
+	contains(t, apply("core,4\n"), "tenants key add bolt")
+}
