@@ -373,7 +373,9 @@ func changeTenant(c *Call, in *struct {
 		return nil, err
 	}
 	v := in.result(c, t)
-	if v.IsUnchanged = !c.dryRun && before.isLike(v.TenantRow) && slices.Equal(statesBefore, c.statesOf(t)); v.IsUnchanged {
+	if v.IsUnchanged = !c.dryRun && before.isLike(v.TenantRow) && slices.Equal(statesBefore, c.statesOf(t)); v.IsUnchanged && len(c.round.Silent) > 0 {
+		c.Note("the tenant was so already at this load balancer; the order can still replace another one at those that are away")
+	} else if v.IsUnchanged {
 		c.Note("nothing has changed, because the tenant was so already")
 	}
 	if v.Name != before.Name {

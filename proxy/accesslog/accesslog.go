@@ -23,12 +23,13 @@ const (
 
 // Config says which requests are logged, and where.
 type Config struct {
-	// a file or named pipe, `-` for standard output; empty: no access log; SIGUSR1 opens it again
+	// a file or named pipe, `-` for standard output; empty: no access log; SIGUSR1 opens it again, or makes a file if the pipe is gone.
+	// While nobody reads standard output, a new path waits
 	Path string `key:"path" is:"file" check:"log"`
 	// json: one object per line, times in seconds; text: like the Common Log Format with more fields, times in
 	// milliseconds; `t_connect` and `t_response` are of the last attempt, and 0 if that did not get so far
 	Format Format `key:"format" words:"json,text" default:"json"`
-	// log one request out of this many
+	// log one request out of this many; all tenants count together, so one can have no line
 	SampleEvery int `key:"sample" default:"1" min:"1" max:"1000000"`
 	// do not log responses with a lower status
 	MinStatus int `key:"min_status" min:"100" max:"599" or:"0"`
