@@ -232,6 +232,9 @@ func describeWith(intro string, err error) string {
 		for _, s := range p.Subproblems {
 			text += "; " + s.Detail
 		}
+		if p.Instance != "" { // the page on which to accept new terms, for example
+			text += "; see " + p.Instance
+		}
 	}
 	if c, is := errors.AsType[*checkError](err); is && c.before != nil {
 		return oneLine(c.before.Error()) + "; with " + c.challenge + ", " + oneLine(text)

@@ -3,6 +3,9 @@ package certificate
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
 	"io"
 	"net/http"
 	"regexp"
@@ -59,4 +62,45 @@ func (d *download) receive(resp *http.Response) error {
 	d.asked = append(d.asked, up[1])
 	resp.Header.Set("Link", up[0])
 	return nil
+}
+
+// issuedFromPEM checks what the authority has sent. Clients fail on a chain that has anything but certificates (RFC 8555, 11.4).
+func issuedFromPEM(host string, text, privateKey []byte) (*issued, error) {
+	var chain [][]byte
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if _, err := x509.ParseCertificate(block.Bytes); err != nil {
+			return nil, fmt.Errorf("part %d of the chain, %q, is no certificate: %w", len(chain)+1, block.Type, err)
+		}
+		chain = append(chain, block.Bytes)
+	}
+	return newIssued(host, chain, privateKey)
+}
+
+// clockSkewMax is how much later than now a new certificate may begin.
+const clockSkewMax = time.Minute
+
+// timesError means that a new certificate is not valid now, while the one in use is.
+type timesError struct {
+	next   *issued
+	isOver bool
+	wait   time.Duration // before the next attempt
+}
+
+// Error implements error.
+func (e *timesError) Error() string {
+	return fmt.Sprintf("the new certificate is only valid from %s to %s, so the old one stays; check the clocks here and at the authority",
+		e.next.notBefore.UTC().Format(time.RFC3339), e.next.notAfter.UTC().Format(time.RFC3339))
+}
+
+// checkTimes keeps a certificate that works. If neither does, our own clock is probably wrong.
+func checkTimes(old, next *issued, now time.Time) error {
+	worksNow := func(i *issued) bool { return i.notBefore.Before(now.Add(clockSkewMax)) && now.Before(i.notAfter) }
+	if old == nil || old.Revoked || !worksNow(old) || worksNow(next) {
+		return nil
+	}
+	e := &timesError{next: next, isOver: !now.Before(next.notAfter), wait: min(max(old.notAfter.Sub(now)/8, checkEvery), retryPauseMax)}
+	if !e.isOver {
+		e.wait = min(e.wait, next.notBefore.Sub(now))
+	}
+	return e
 }

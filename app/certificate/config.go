@@ -15,9 +15,10 @@ import (
 // Config says from which certificate authority Jetway gets certificates, and how the
 // authority checks that a host is yours.
 type Config struct {
-	// address for messages of the certificate authority; empty: none
+	// address for messages of the certificate authority; empty: none. It counts only for a new account
 	Email string `key:"email" is:"email"`
-	// the ACME directory of the authority; if you use Jetway with it, you accept its terms of service
+	// the ACME directory of the authority; if you use Jetway with it, you accept its terms of service. Jetway reads it again only at a restart or
+	// upgrade. It has no command to replace an account that the authority has deactivated
 	Directory string `key:"directory" is:"URL" default:"https://acme-v02.api.letsencrypt.org/directory"`
 	// PEM, CAs that sign the certificate of the directory itself; for your own authority, which can also issue
 	// certificates for internal names; empty: the system's CAs
@@ -31,7 +32,7 @@ type Config struct {
 	// how the authority checks a host: http-01: by HTTP on port 80; tls-alpn-01: by TLS on port 443; dns-01: by a DNS
 	// record; Jetway [chooses for each host](https.md#challenges), and tries one that you write here first
 	Challenge string `key:"challenge" words:"http-01,tls-alpn-01,dns-01" default:"http-01"`
-	// where Jetway creates the DNS records for dns-01, see [wildcards](https.md#wildcards)
+	// where Jetway creates the DNS records for dns-01, see [wildcards](https.md#wildcards); a crash during a check can leave its record
 	DNS DNS `key:"dns"`
 	// program and arguments for dns-01 with any other provider; Jetway adds `present NAME VALUE` to create a TXT record, and `cleanup NAME
 	// VALUE` to remove it; it runs in the directory of this file, without a shell

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -108,6 +107,11 @@ func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
 		}
 		if r.Failures++; r.Failures%orderFailuresMax == 0 || isProblem(err, "badCSR", "badPublicKey") { // a new order has a new key
 			r.Order = nil
+		}
+		if e, is := errors.AsType[*timesError](err); is {
+			if pause = e.wait; e.isOver {
+				r.Order = nil
+			}
 		}
 		r.IsRejected = isRejectedName(err, host)
 		retryAt, isStopped = now.Add(max(pause, retryAfter)), r.Refusals.IsStopped
@@ -268,11 +272,7 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	if err != nil {
 		return fmt.Errorf("cannot download the certificate: %w", err)
 	}
-	var chain [][]byte
-	for block, rest := pem.Decode(chains[0].ChainPEM); block != nil; block, rest = pem.Decode(rest) {
-		chain = append(chain, block.Bytes)
-	}
-	next, err := newIssued(host, chain, key)
+	next, err := issuedFromPEM(host, chains[0].ChainPEM, key)
 	if err != nil {
 		return fmt.Errorf("cannot use the certificate of the authority: %w", err)
 	}
@@ -287,6 +287,9 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 		// certificates of a day begin at midnight, so in doubt Jetway orders another one.
 		m.store.update(host, func(r *record) { r.Order = nil })
 		return errDoneElsewhere
+	}
+	if err := checkTimes(now.Issued, next, time.Now()); err != nil {
+		return err
 	}
 	if advice := chains[0].RenewalInfo; advice != nil {
 		next.RenewAt = advice.SelectedTime
@@ -307,7 +310,11 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 		}
 		*r = record{progress{Host: host, OnDemand: r.OnDemand, Tenant: r.Tenant, Who: r.Who, TakenBy: r.TakenBy, Delegation: r.Delegation, IsElsewhere: r.IsElsewhere}, next}
 		if now := time.Now(); !now.Before(next.renewAt()) { // a wrong clock or wrong advice; do not order one each second
-			r.RetryAt = now.Add(time.Hour).UTC()
+			pause := time.Hour
+			if left := next.notAfter.Sub(now); left > 0 {
+				pause = min(pause, max(left/2, checkEvery))
+			}
+			r.RetryAt = now.Add(pause).UTC()
 		}
 	})
 	if isDistrusted {
@@ -408,7 +415,9 @@ func (m *Manager) prove(ctx context.Context, a *authority, account acme.Account,
 			return fmt.Errorf("cannot start the check of the host: %w", err)
 		}
 	}
-	if _, err := a.client.PollAuthorization(ctx, account, authorization); err != nil {
+	if _, err := a.client.PollAuthorization(ctx, account, authorization); isProblem(err, "rateLimited") { // the check goes on
+		return fmt.Errorf("cannot read the result of the check: %w", err)
+	} else if err != nil {
 		return &checkError{challenge.Type, skipped, err}
 	}
 	return nil

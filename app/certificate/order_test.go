@@ -2,6 +2,8 @@ package certificate
 
 import (
 	"cmp"
+	cryptorand "crypto/rand"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
@@ -307,4 +309,44 @@ func TestStuckEarlierOrderGetsTwoTries(t *testing.T) {
 			t.Errorf("%+v", r.progress)
 		}
 	}
+}
+
+// TestUselessCertificate must not replace one that works.
+func TestUselessCertificate(t *testing.T) {
+	f := func(from, to time.Duration, more, wantError string, keepsOrder bool) {
+		t.Helper()
+		key, _ := newKey(false)
+		signer, _ := parseKey(key)
+		leaf := &x509.Certificate{DNSNames: []string{"a.de"}, NotBefore: time.Now().Add(from), NotAfter: time.Now().Add(to)}
+		der, err := x509.CreateCertificate(cryptorand.Reader, leaf, leaf, signer.Public(), signer)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, s := fakeAuthority(t, Config{}, func(w http.ResponseWriter, path, _ string) {
+			switch base := strings.TrimSuffix(w.Header().Get("Location"), "/location"); {
+			case path == "/certificate":
+				w.Header().Set("Content-Type", "application/pem-certificate-chain")
+				pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: der})
+				io.WriteString(w, more)
+			case strings.HasPrefix(path, "/advice"):
+				io.WriteString(w, `{"suggestedWindow": {"start": "2100-01-01T00:00:00Z", "end": "2100-01-02T00:00:00Z"}}`)
+			default:
+				fmt.Fprintf(w, `{"status": "valid", "certificate": "%s/certificate"}`, base)
+			}
+		})
+		base, _, _ := strings.Cut(s.Directory, "/dir")
+		m.store.update("a.de", func(r *record) {
+			r.Order = &order{Directory: s.Directory, URL: base + "/order", Key: key}
+			r.changeIssued(func(i *issued) { i.notBefore = time.Now().Add(-9 * time.Hour) })
+		})
+		m.attempt(t.Context(), s, "a.de")
+		r := m.store.get("a.de")
+		if (r.Issued.der == string(der)) != (wantError == "") || !strings.Contains(r.LastError, wantError) || (r.Order != nil) != keepsOrder {
+			t.Errorf("from %v to %v: %+v", from, to, r.progress)
+		}
+	}
+	f(time.Second, time.Hour, "", "", false)
+	f(time.Hour, 2*time.Hour, "", "the old one stays", true)
+	f(-2*time.Hour, -time.Hour, "", "the old one stays", false)
+	f(0, time.Hour, "-----BEGIN EC PRIVATE KEY-----\nAAAA\n-----END EC PRIVATE KEY-----\n", "is no certificate", true)
 }
