@@ -271,13 +271,14 @@ func TestStandInCutover(t *testing.T) {
 
 // TestCutoverDuringMove: a domain that only the move has chosen can be empty, and its copy would replace the data.
 func TestCutoverDuringMove(t *testing.T) {
+	stay := time.Hour
 	f := func(to, from string, isDoubtful bool, moves ...string) {
 		t.Helper()
 		cfg := example(t)
 		cfg.Clusters = []ClusterConfig{cluster(t, "s", "home", "worker", "*", "a.test"), cluster(t, "s", "a", "worker", "none", "a.test"), cluster(t, "s", "b", "worker", "none", "a.test")}
 		r := newRouter(t, cfg, member("home", "w", 8001), member("a", "a", 8002), member("b", "b", 8003))
 		for _, move := range moves {
-			if err := giveMove(r, MoveOrder{ID: 5, Tenant: "t5", To: move, Stay: time.Hour}); err != nil {
+			if err := giveMove(r, MoveOrder{ID: 5, Tenant: "t5", To: move, Stay: stay}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -290,5 +291,7 @@ func TestCutoverDuringMove(t *testing.T) {
 	f("b", "a", true, "a")
 	f("home", "a", true, "a")
 	f("home", "a", true, "a", "")
-	f("a", "home", false, "a", "")
+	f("a", "home", true, "a", "")
+	stay = 0
+	f("a", "home", true, "a")
 }

@@ -98,8 +98,14 @@ func (t *Table) PlanCutover(f *tenant.Found, to, service string) orders.Plan {
 			if from == to {
 				from = m.From // its sessions can still be there
 			}
-			if placed := h.servingDomain(f, t.placeWithoutMove(h, f)); placed != from && !bySplit[h.Service] {
-				p.Several = fmt.Sprintf("because of a move, both %s and %s serve the tenant, and the cutover would copy from %[2]s", placed, from)
+			doubt := fmt.Sprintf("because of a move, both %s and %s can have data of the tenant, and the cutover copies from %s", m.From, m.To, from)
+			isPlaced, sessionsStay := from == h.servingDomain(f, t.placeWithoutMove(h, f)), time.Now().Before(m.StayTill)
+			switch {
+			case bySplit[h.Service]:
+			case !isPlaced || sessionsStay != (from == m.From):
+				p.Several = doubt
+			case sessionsStay && !slices.Contains(p.Notes, doubt): // it only does what the move has begun
+				p.Notes = append(p.Notes, doubt)
 			}
 		}
 		notes, err := t.checkSplits(h, f, from, next)
