@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,8 +31,10 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 			then, err := entriesOf(with, path)
 			note(err)
 			drops = edits.Dropped(func(e order.Edit, name string) bool {
-				_, isBack := now[name]
-				return now[name] != then[name] && !(isBack && len(e.Removed) == len(e.Tenants))
+				if heir, has := now[name]; has && len(e.Removed) == len(e.Tenants) { // the removal lasts unless an older ID comes back
+					return then[name].Name != "" && then[name].ID != heir.ID
+				}
+				return now[name] != then[name]
 			})
 		}
 	}
@@ -53,8 +56,9 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 		s.edits[dir.KeysFile] = edits
 		now, err := os.ReadFile(dir.KeysFile) // without it, there is nothing to lose
 		note(err)
+		rows := strings.Join(slices.DeleteFunc(strings.Split(string(now), "\n"), func(line string) bool { return strings.HasPrefix(line, "#") }), "\n")
 		drops = append(drops, edits.Dropped(func(_ order.Edit, hash string) bool {
-			return strings.Contains(string(now), hash) && !strings.Contains(strings.ToLower(o.KeysText), hash)
+			return strings.Contains(rows, hash) && !strings.Contains(strings.ToLower(o.KeysText), hash)
 		})...)
 	}
 	return drops, shortage

@@ -160,7 +160,10 @@ func TestApplyWithoutOthers(t *testing.T) {
 	b.mustRun(t, "tenants", "remove", "core")
 	contains(t, apply("core,3\n"), "tenants remove core")
 	b.mustRun(t, "tenants", "add", "core", "--id", "4")
+	contains(t, apply("core,3\n"), "tenants remove core")
 	contains(t, apply("core,4\ndora,5\n"), "<nil>")
-	b.mustRun(t, "tenants", "key", "add", "bolt")
+	key := strings.TrimSpace(b.mustRun(t, "tenants", "key", "add", "bolt"))
 	contains(t, apply("core,4\n"), "tenants key add bolt")
+	b.mustRun(t, "tenants", "key", "revoke", fmt.Sprintf("%x", sha256.Sum256([]byte(key))))
+	contains(t, apply("core,4\n"), "<nil>")
 }
