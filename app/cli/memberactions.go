@@ -62,7 +62,9 @@ func memberActionCommand(c *cobra.Command, verb string, members func(args []stri
 		}
 		command.SurviveClosedPipes()
 		for _, id := range ids {
-			if _, address, hasScheme := strings.Cut(id, "://"); hasScheme { // as in the configuration
+			if strings.Contains(id, "unix:///") { // as in the configuration
+				id = strings.Replace(id, "unix:///", "unix:/", 1)
+			} else if _, address, hasScheme := strings.Cut(id, "://"); hasScheme {
 				id = strings.TrimSuffix(address, "/")
 			}
 			var v order.MembersResponse

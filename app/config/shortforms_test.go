@@ -100,6 +100,7 @@ func TestMemberAddresses(t *testing.T) {
 	f("[https://a, https://b:8443]", "a 0 443;b 0 8443;")
 	f(`["[::1]:80", "http://[::2]"]`, "::1 80 0;::2 80 0;")
 	f("[unix:/run/app.sock]", "unix:/run/app.sock 0 0;")
+	f("['unix:///run/app.sock:']", "unix:/run/app.sock 0 0;")
 	for members, want := range map[string]string{
 		"[/run/a]":                 "expected unix:/run/a",
 		"[unix:a.sock]":            "an absolute path",

@@ -55,7 +55,7 @@ type SQL struct {
 	// or `OFF` writes within a second after another, Jetway can read its open transaction
 	Driver Driver `key:"driver,required" words:"postgres,mysql,sqlite"`
 	// address of the database in the format of its driver; if it comes from an environment variable, such as
-	// `${TENANTS_DSN}`, Jetway never shows it. Of several hosts, an earlier one is used again about a minute after its return; Jetway does not notice a replica that lags,
+	// `${TENANTS_DSN}`, Jetway never shows it. Of several hosts, an earlier one is used again about a minute after its return; Jetway does not leave one that lags or denies a query,
 	// and uses the server's default isolation level
 	DSN string `key:"dsn" is:"secret"`
 	// a file with the DSN, instead of dsn
