@@ -14,9 +14,10 @@ import (
 type Limits struct {
 	// largest request body; larger ones get 413; 0B: no limit
 	Body int64 `key:"body" is:"size"`
-	// largest number of requests and WebSockets of one tenant at the same time; others get 429; 0: no limit, and such requests do not count for a later one
+	// largest number of requests and WebSockets of one tenant at the same time; others get 429; 0: no limit, and such requests do not count for a later one.
+	// A peer does not see those that run at others, so each can grant it all in turn
 	InFlight int `key:"tenant_in_flight"`
-	// requests of one tenant per second, such as 50 or 0.5; others get 429; 0: no limit
+	// requests of one tenant per second, such as 50 or 0.5; others get 429; 0: no limit. Peers without a direct link can each grant it all
 	Rate float64 `key:"tenant_rate" is:"rate"`
 	// requests of one tenant allowed at once after a pause; 0: as many as in one second
 	Burst int `key:"tenant_burst" max:"1000000"`

@@ -261,7 +261,7 @@ func printRelease(w io.Writer, s *release.Status) error {
 	}
 	if p := s.Progress; p != nil {
 		if shares := p.Shares; s.State == balancer.Running {
-			say("takes %d of %d tenants (%.1f%%) and %.1f%% of the traffic (%d requests in the last 30 minutes)", shares.TenantsTaken, shares.Tenants,
+			say("takes %d of %d tenants (%.1f%%) and %.1f%% of the traffic (%d requests in the last 30 minutes), as of the start of this step", shares.TenantsTaken, shares.Tenants,
 				100*float64(shares.TenantsTaken)/float64(max(shares.Tenants, 1)), 100*shares.RequestsTaken/float64(max(shares.Requests, 1)), shares.Requests)
 		}
 		if p.Verdict != "" && s.State == balancer.Running {

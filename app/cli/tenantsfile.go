@@ -288,7 +288,7 @@ func requireReloaded(c *cobra.Command, file string, written time.Time) error {
 
 func requireTenantName(_ *cobra.Command, args []string) error { return order.CheckTenantName(args) }
 
-const hostsFlagHelp = "all its own hosts, each as `HOST=TARGET/PATH`, with commas or spaces between them; the path is optional, and so is the target if the tenant has only one"
+const hostsFlagHelp = "all its own hosts, each as `HOST=TARGET/PATH`, with commas or spaces between them; the path is optional, and so is the target if the tenant has only one; with a tenants file, only \"jetway tenants show\" tells of a mistyped target"
 
 // withTargets returns the cell of a tenants file for the flag hosts. A host without a target keeps that of the cell before, or gets
 // the only one of its tenant.

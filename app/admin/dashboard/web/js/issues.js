@@ -25,7 +25,7 @@ const EFFECTS = {
 export const suffers = (v, name) => !!v.own.problems?.some(p => p.tenant === name && SUFFERING.includes(p.code));
 
 // issues returns the problems of a view, the worst first: {tone, text, more, effect, kind, key, command}.
-// refuses says that clients get an error.
+// refuses says that clients get an error, and mayAffect that the page cannot tell.
 export function issues(v) {
   const out = [];
   const add = (tone, text, more = '', rest = {}) => out.push({tone, text, more, ...rest});
@@ -63,7 +63,7 @@ const headline = p => ([p.tenant, p.domain].some(name => name && p.summary.start
 function about(p, v) {
   const c = v.clusters.find(c => c.key === p.domain + '/' + p.sub_domain);
   const at = p.tenant ? {kind: 'tenant', key: p.tenant} : c && {kind: 'cluster', key: c.key};
-  return {...at, effect: EFFECTS[p.code], command: p.command || undefined};
+  return {...at, effect: EFFECTS[p.code], mayAffect: true, command: p.command || undefined};
 }
 
 function loginNeeded({health}) {

@@ -18,7 +18,7 @@ export function headline(v) {
       ? `${percent(share)} of requests fail.`
       : (first?.effect ??
         (v.troubles.cannot_work ? 'Some tenants cannot work.' : undefined) ??
-        (v.issues.some(i => i.refuses) ? 'Some clients get errors.' : 'Clients are not affected.'));
+        (v.issues.some(i => i.refuses) ? 'Some clients get errors.' : first?.mayAffect ? '' : 'Clients are not affected.'));
   fill(
     $('headline'),
     first
