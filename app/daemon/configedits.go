@@ -26,15 +26,16 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 		edits, err := order.ReadEdits(dir.TenantsFile)
 		note(err)
 		if s.edits[dir.TenantsFile] = edits; edits != "" {
-			now, err := entriesOf(old, dir.TenantsFile)
+			now, nowList, err := entriesOf(old, dir.TenantsFile)
 			note(err)
-			then, err := entriesOf(with, path)
+			then, thenList, err := entriesOf(with, path)
 			note(err)
 			drops = edits.Dropped(func(e order.Edit, name string) bool {
-				if heir, has := now[name]; has && len(e.Removed) == len(e.Tenants) { // the removal lasts unless an older ID comes back
-					return then[name].Name != "" && then[name].ID != heir.ID
-				}
-				return now[name] != then[name]
+				_, hasHeir := now[name] // then an edit of its line is no loss, if the new file is from after the removal
+				isNoted := hasHeir && thenList != nil && len(e.Removed) == len(e.Tenants) && !slices.ContainsFunc(e.Removed, func(id tenant.ID) bool {
+					return thenList.DeletedAt(id) < max(nowList.DeletedAt(id), 1)
+				})
+				return now[name] != then[name] && !isNoted
 			})
 		}
 	}
@@ -67,16 +68,17 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 func isOtherFile(old, next string) bool { return old != "" && next != "" && old != next }
 
 // entriesOf returns the tenants of a file by name. One that cannot be read has none.
-func entriesOf(cfg *config.Config, path string) (map[string]tenant.Entry, error) {
-	all := map[string]tenant.Entry{}
+func entriesOf(cfg *config.Config, path string) (map[string]tenant.Entry, *tenant.List, error) {
 	f, err := cfg.Tenants.LoadFile(path, nil)
-	if err == nil {
-		for _, e := range f.Entries {
-			e.Name, e.Hosts = strings.ToLower(e.Name), strings.Join(strings.Fields(e.Hosts), " ")
-			all[e.Name] = e
-		}
+	if err != nil {
+		return nil, nil, err
 	}
-	return all, err
+	all := map[string]tenant.Entry{}
+	for _, e := range f.Entries {
+		e.Name, e.Hosts = strings.ToLower(e.Name), strings.Join(strings.Fields(e.Hosts), " ")
+		all[e.Name] = e
+	}
+	return all, f.List, nil
 }
 
 // forgetEdits is for a commit after which all load balancers have the same files. If it fails, the next apply only asks once more.

@@ -13,6 +13,7 @@ import (
 	"jetway/app/admin"
 	"jetway/app/order"
 	"jetway/internal/files"
+	"jetway/tenant"
 	"jetway/test/harness"
 )
 
@@ -84,7 +85,7 @@ func TestEditsOutliveShortage(t *testing.T) {
 		if _, err := s.noteEdits(c, c, admin.ConfigFile{}, drafts{path + ".draft": path}); !files.IsShortage(err) {
 			t.Errorf("the edits: %v", err)
 		}
-		if _, err := entriesOf(c, path); !files.IsShortage(err) {
+		if _, _, err := entriesOf(c, path); !files.IsShortage(err) {
 			t.Errorf("the tenants: %v", err)
 		}
 	})
@@ -191,6 +192,24 @@ func TestApplyOfOtherFileNamesDrops(t *testing.T) {
 	f("- {name: acme.com, id: 7}", true, "set")
 	f("- {name: acme.com, id: 7}", false, "set")
 	f("- {name: acme.com, id: 7, active: false}", true, "")
+}
+
+// TestApplyKnowsRemovalWithoutIDs: only the comments tell the new tenant from the old one with its name.
+func TestApplyKnowsRemovalWithoutIDs(t *testing.T) {
+	const before = "name,active\nacme.com,no\n"
+	file, err := tenant.ParseCSVFile(before, &tenant.Columns{IDColumnOptional: true})
+	if err != nil || file.Delete("acme.com", time.Now()) != nil {
+		t.Fatal(err)
+	}
+	removed, _ := file.Text()
+	for next, want := range map[string]int{before: 1, removed + "acme.com,no\n": 0} {
+		r := newReloadFixture(t)
+		r.write("tenants.csv", removed+"acme.com,yes\n")
+		order.NoteEdit(filepath.Join(filepath.Dir(r.path), "tenants.csv"), order.Edit{Command: "remove", Tenants: []string{"acme.com"}, Removed: []tenant.ID{tenant.KeyOf("acme.com", 0)}})
+		if p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: next}); err != nil || len(p.Drops) != want {
+			t.Errorf("%q drops %q, %v", next, p.Drops, err)
+		}
+	}
 }
 
 func TestApplyOfOtherKeysFileNamesDrops(t *testing.T) {
