@@ -167,3 +167,14 @@ func TestApplyWithoutOthers(t *testing.T) {
 	b.mustRun(t, "tenants", "key", "revoke", fmt.Sprintf("%x", sha256.Sum256([]byte(key))))
 	contains(t, apply("core,4\n"), "<nil>")
 }
+
+// TestSecondJetwayLacksStore: without the folder, it would serve suspended tenants.
+func TestSecondJetwayLacksStore(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	_, err := start(t, 1, options{})[0].run(t, "run")
+	contains(t, fmt.Sprint(err), "stop it, or give each a different")
+	if strings.Contains(fmt.Sprint(err), "running without saved state") {
+		t.Error(err)
+	}
+}
