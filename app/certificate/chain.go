@@ -3,7 +3,6 @@ package certificate
 import (
 	"bytes"
 	"context"
-	"crypto/x509"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -68,22 +67,22 @@ func (d *download) receive(resp *http.Response) error {
 func issuedFromPEM(host string, text, privateKey []byte) (*issued, error) {
 	var chain [][]byte
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if _, err := x509.ParseCertificate(block.Bytes); err != nil {
-			return nil, fmt.Errorf("part %d of the chain, %q, is no certificate: %w", len(chain)+1, block.Type, err)
+		if block.Type != "CERTIFICATE" {
+			return nil, fmt.Errorf("part %d of the chain, %q, is no certificate", len(chain)+1, block.Type)
 		}
 		chain = append(chain, block.Bytes)
 	}
 	return newIssued(host, chain, privateKey)
 }
 
-// clockSkewMax is how much later than now a new certificate may begin.
+// clockSkewMax is how much later than now a new certificate may begin, because our clock can be a little behind.
 const clockSkewMax = time.Minute
 
 // timesError means that a new certificate is not valid now, while the one in use is.
 type timesError struct {
 	next   *issued
-	isOver bool
-	wait   time.Duration // before the next attempt
+	isSoon bool          // it will be valid at the next attempt
+	wait   time.Duration // until then
 }
 
 // Error implements error.
@@ -98,9 +97,9 @@ func checkTimes(old, next *issued, now time.Time) error {
 	if old == nil || old.Revoked || !worksNow(old) || worksNow(next) {
 		return nil
 	}
-	e := &timesError{next: next, isOver: !now.Before(next.notAfter), wait: min(max(old.notAfter.Sub(now)/8, checkEvery), retryPauseMax)}
-	if !e.isOver {
-		e.wait = min(e.wait, next.notBefore.Sub(now))
+	e := &timesError{next: next, wait: min(max(old.notAfter.Sub(now)/8, checkEvery), retryPauseMax)}
+	if until := next.notBefore.Sub(now); until > 0 && until <= e.wait {
+		e.isSoon, e.wait = true, until
 	}
 	return e
 }

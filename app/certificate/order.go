@@ -109,7 +109,7 @@ func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
 			r.Order = nil
 		}
 		if e, is := errors.AsType[*timesError](err); is {
-			if pause = e.wait; e.isOver {
+			if pause = e.wait; !e.isSoon {
 				r.Order = nil
 			}
 		}

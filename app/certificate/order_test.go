@@ -347,6 +347,7 @@ func TestUselessCertificate(t *testing.T) {
 	}
 	f(time.Second, time.Hour, "", "", false)
 	f(time.Hour, 2*time.Hour, "", "the old one stays", true)
+	f(9000*time.Hour, 9001*time.Hour, "", "the old one stays", false)
 	f(-2*time.Hour, -time.Hour, "", "the old one stays", false)
 	f(0, time.Hour, "-----BEGIN EC PRIVATE KEY-----\nAAAA\n-----END EC PRIVATE KEY-----\n", "is no certificate", true)
 }
