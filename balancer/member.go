@@ -79,6 +79,11 @@ func (m *Member) CertificateName() string {
 // SocketPrefix begins a Host that is a Unix socket.
 const SocketPrefix = "unix:"
 
+// SocketHost returns the Host for the absolute path of a socket. nginx and gunicorn write more slashes before it, or a colon after it.
+func SocketHost(path string) string {
+	return SocketPrefix + "/" + strings.TrimSuffix(strings.TrimSuffix(strings.TrimLeft(path, "/"), ":/"), ":")
+}
+
 // socketPort stands for the port of a Unix socket.
 const socketPort = 1
 

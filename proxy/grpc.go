@@ -186,7 +186,7 @@ func (g *grpcCall) status(status int) int {
 		return g.resetStatus
 	}
 	switch status {
-	case http.StatusBadRequest, http.StatusRequestHeaderFieldsTooLarge:
+	case http.StatusBadRequest:
 		return 13 // INTERNAL
 	case http.StatusUnauthorized:
 		return 16 // UNAUTHENTICATED
@@ -194,7 +194,7 @@ func (g *grpcCall) status(status int) int {
 		return 7 // PERMISSION_DENIED
 	case http.StatusNotFound:
 		return 12 // UNIMPLEMENTED
-	case http.StatusRequestEntityTooLarge:
+	case http.StatusRequestEntityTooLarge, http.StatusRequestHeaderFieldsTooLarge:
 		return 8 // RESOURCE_EXHAUSTED
 	case http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return 14 // UNAVAILABLE

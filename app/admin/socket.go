@@ -259,7 +259,9 @@ func bindSocket(path string) (net.Listener, error) {
 	if err == nil {
 		c.Close()
 	}
-	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf("%w, or has left it; only %s can open it, so remove it if no Jetway runs", errSocketInUse, WhoMayOpen(path))
+	} else if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist) {
 		return nil, errSocketInUse
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -23,7 +23,7 @@ import (
 // addAuthFlags adds the flags for authentication and for the certificate of the
 // admin API.
 func (cl *client) addAuthFlags(c *cobra.Command, when string) {
-	c.Flags().StringVar(&cl.tokenFile, "token-file", "", when+"`file` with the token to send (default: JETWAY_ADMIN_TOKEN, else admin.token_file of the configuration file)")
+	c.Flags().StringVar(&cl.tokenFile, "token-file", "", when+"`file` with the token to send (default: JETWAY_ADMIN_TOKEN, else admin.token_file of the configuration file; with --admin, of -c)")
 	c.Flags().StringVar(&cl.caFile, "ca", "", when+"PEM `file` of the authority that signed the certificate of the admin API")
 	c.Flags().StringVar(&cl.certFile, "cert", "", when+"PEM `file` with a client certificate, and with its key unless --key is given")
 	c.Flags().StringVar(&cl.keyFile, "key", "", when+"PEM `file` with the key of --cert")

@@ -62,8 +62,8 @@ func memberActionCommand(c *cobra.Command, verb string, members func(args []stri
 		}
 		command.SurviveClosedPipes()
 		for _, id := range ids {
-			if strings.Contains(id, "unix:///") { // as in the configuration
-				id = strings.Replace(id, "unix:///", "unix:/", 1)
+			if domain, path, isSocket := strings.Cut(id, balancer.SocketPrefix+"/"); isSocket { // as in the configuration
+				id = domain + balancer.SocketHost(path)
 			} else if _, address, hasScheme := strings.Cut(id, "://"); hasScheme {
 				id = strings.TrimSuffix(address, "/")
 			}

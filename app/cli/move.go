@@ -70,7 +70,7 @@ Without a tenant, it shows the progress of all moves.`,
 	c.Flags().BoolVar(&dry, "dry-run", false, "show what would happen, and change nothing")
 	c.Flags().BoolVar(&isCutover, "cutover", false, "pause the tenant, run the command, and move all its requests at once")
 	c.Flags().StringVar(&finish, "finish", "", "finish the cutover with this `id`, whose command has succeeded")
-	c.Flags().Bool("force", false, "also if the new domain lacks a login or allow_from of the old one; with --cutover also if it lacks hosts, or load balancers disagree about the old one")
+	c.Flags().Bool("force", false, "also if the new domain lacks a login or allow_from of the old one; with --cutover also if it lacks hosts, or if a move or the load balancers leave the old one in doubt")
 	pauseFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if isCutover {

@@ -30,7 +30,7 @@ func parseMemberAddress(s string) (string, error) {
 	}
 	for _, prefix := range []string{"unix//", "http://unix:/"} { // of Caddy and nginx
 		if path, ok := strings.CutPrefix(s, prefix); ok {
-			return "", problem.New("a socket is written in another way", balancer.SocketPrefix+"/"+strings.TrimSuffix(strings.TrimSuffix(path, ":/"), ":"))
+			return "", problem.New("a socket is written in another way", balancer.SocketHost(path))
 		}
 	}
 	scheme, address, hasScheme := strings.Cut(s, "://")

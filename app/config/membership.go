@@ -209,7 +209,7 @@ func parseHostOrSocket(s string) (string, error) {
 	if !filepath.IsAbs(path) || len(path) > admin.SocketPathMax {
 		return "", want(fmt.Sprintf("an absolute path of at most %d bytes, such as unix:/run/app.sock", admin.SocketPathMax))
 	}
-	return balancer.SocketPrefix + "/" + strings.TrimSuffix(strings.TrimLeft(path, "/"), ":"), nil // as nginx and gunicorn write it
+	return balancer.SocketHost(path), nil
 }
 
 func (d *decoder) requirePort(at *yaml.Node, m *balancer.Member) {
