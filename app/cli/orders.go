@@ -50,7 +50,7 @@ func pauseFlags(c *cobra.Command) {
 
 func tenantsOrders() *cobra.Command {
 	return withGetRequest(&cobra.Command{Use: "orders", Short: "Show the pauses, states and cutovers that operators have ordered",
-		Long:    "Shows the tenants that are paused, that have a state from \"jetway tenants state\",\nor whose cutover the configuration does not have yet.",
+		Long:    "Shows the tenants that are paused, that have a state from \"jetway tenants state\",\nor whose cutover the configuration does not have yet. After a rename in an SQL or\nHTTP directory, only \"jetway orders --tenant NAME\" is sure to have the tenant.",
 		Example: "  jetway tenants orders", Args: noArguments,
 	}, fixedPath("/api/v1/orders"), func(c *cobra.Command, v *order.OrderList) error {
 		if v.Count == 0 {

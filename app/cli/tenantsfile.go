@@ -105,7 +105,7 @@ func editableTenants(file string) (*config.Tenants, error) {
 	}
 	switch path := cfg.Tenants.Directory.TenantsFile; {
 	case cfg.Tenants.Directory.SQL != nil || cfg.Tenants.Directory.HTTP != nil:
-		return nil, fmt.Errorf("%s has no tenants file, and Jetway only reads its directory; make the change there, and run \"jetway tenants refresh NAME\"", file)
+		return nil, fmt.Errorf("%s has no tenants file, and Jetway only reads its directory; make the change there, and run \"jetway tenants refresh NAME\"; \"jetway tenants state\" works with any directory", file)
 	case path == "":
 		return nil, fmt.Errorf("%s has no tenants file; expected tenants: {directory: {file: tenants.csv}}", file)
 	case !config.IsTable(path):

@@ -205,6 +205,7 @@ func (c *Call) confirmDeletion(name string, id int64) {
 }
 
 func (c *Call) auditDeletion(name string, id int64) {
+	c.noteLeftInConfig(name)
 	if c.HasEarlierPeer != nil && c.HasEarlierPeer() {
 		c.Note("a peer has an older version of Jetway, which ends only the orders until it is upgraded")
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"jetway/app/release"
+	"jetway/balancer"
 	"jetway/tenant"
 	"jetway/tenant/orders"
 )
@@ -79,6 +80,22 @@ func (e *Env) withNamesOfToday(list []release.Status) []release.Status {
 		}
 	}
 	return list
+}
+
+// noteLeftInConfig says what the configuration has for the name of a deleted tenant.
+func (c *Call) noteLeftInConfig(name string) {
+	if where := c.Router.Table().ListsName(name); where != "" {
+		c.Note(fmt.Sprintf("the configuration still lists the name %s in %s, which counts for any tenant that gets it", name, where))
+	} else if address, isMeant := c.Router.Table().AddressLostBy(name, balancer.UsualName); isMeant {
+		c.Note(fmt.Sprintf("the configuration still has the host %s, which counts for any tenant that gets the name %s", address, name))
+	} else {
+		c.noteRouteOf(name)
+	}
+	if c.GuardLostBy == nil {
+		return
+	} else if service := c.GuardLostBy(name, balancer.UsualName); service != "" {
+		c.Note(fmt.Sprintf("service %s still has a guard for the name %s, so its logins count for any tenant that gets it", service, name))
+	}
 }
 
 // noteRouteOf says that the configuration still chooses servers by the name that a tenant has given up.

@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"jetway/app/webhook"
-	"jetway/balancer"
 	"jetway/internal/problem"
 	"jetway/internal/store"
 	"jetway/internal/value"
@@ -493,13 +492,6 @@ func (c *Call) deleteStored(in *aTenant, id tenant.ID) (*DeletedTenant, error) {
 	case t == nil:
 		c.Note("the tenant was gone already")
 		return &DeletedTenant{Tenant: name, ID: int64(id)}, nil
-	}
-	if where := c.Router.Table().ListsName(name); where != "" {
-		c.Note(fmt.Sprintf("the configuration still lists the name %s in %s, which counts for any tenant that gets it", name, where))
-	} else if address, isMeant := c.Router.Table().AddressLostBy(name, balancer.UsualName); isMeant {
-		c.Note(fmt.Sprintf("the configuration still has the host %s, which counts for any tenant that gets the name %s", address, name))
-	} else {
-		c.noteRouteOf(name)
 	}
 	c.auditDeletion(name, int64(t.ID))
 	return &DeletedTenant{Tenant: name, ID: int64(t.ID)}, nil

@@ -118,3 +118,13 @@ func TestCheckOfHostNamesFailedLookup(t *testing.T) {
 	isDown.Store(true)
 	contains(t, b.call("POST", "/tenants/bolt/hosts/shop.test/check", "").Error, "has no host", "could not look the host up")
 }
+
+func TestRemovalTellsOfGuard(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.mustRun(t, "tenants", "add", "core")
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "app: {", `app: {rules: [{headers: {Host: core.app.test}, respond: 403}], `, 1))
+	b.mustRun(t, "reload")
+	contains(t, b.call("DELETE", "/tenants/core", "").text, "still has a guard for the name core")
+}
