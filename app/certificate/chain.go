@@ -3,6 +3,7 @@ package certificate
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -67,8 +68,8 @@ func (d *download) receive(resp *http.Response) error {
 func issuedFromPEM(host string, text, privateKey []byte) (*issued, error) {
 	var chain [][]byte
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			return nil, fmt.Errorf("part %d of the chain, %q, is no certificate", len(chain)+1, block.Type)
+		if _, err := x509.ParseCertificate(block.Bytes); err != nil && !strings.Contains(err.Error(), "negative serial") { // old CAs have one
+			return nil, fmt.Errorf("part %d of the chain, %q, is no certificate: %w", len(chain)+1, block.Type, err)
 		}
 		chain = append(chain, block.Bytes)
 	}
@@ -77,6 +78,8 @@ func issuedFromPEM(host string, text, privateKey []byte) (*issued, error) {
 
 // clockSkewMax is how much later than now a new certificate may begin, because our clock can be a little behind.
 const clockSkewMax = time.Minute
+
+const timesErrorStart = "the new certificate is only valid from "
 
 // timesError means that a new certificate is not valid now, while the one in use is.
 type timesError struct {
@@ -87,7 +90,7 @@ type timesError struct {
 
 // Error implements error.
 func (e *timesError) Error() string {
-	return fmt.Sprintf("the new certificate is only valid from %s to %s, so the old one stays; check the clocks here and at the authority",
+	return fmt.Sprintf(timesErrorStart+"%s to %s, so the old one stays; check the clocks here and at the authority",
 		e.next.notBefore.UTC().Format(time.RFC3339), e.next.notAfter.UTC().Format(time.RFC3339))
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
@@ -152,6 +153,9 @@ func (m *Manager) Renew(host string) error {
 		return m.notOrdered(host)
 	}
 	m.store.update(host, func(r *record) {
+		if strings.HasPrefix(r.LastError, timesErrorStart) { // it would give the same certificate again
+			r.Order = nil
+		}
 		r.RetryAt, r.LastError, r.Refusals.IsStopped, r.Refusals.Skip = time.Time{}, "", false, 0
 		r.changeIssued(func(i *issued) { i.RenewAt = time.Now().UTC() })
 	})
