@@ -30,6 +30,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -214,12 +215,17 @@ func (s *Server) Listen() (err error) {
 		l.takeOver(s.serviceManager)
 		s.takeOverUDPLocked(l.state.Load())
 	}
-	s.serviceManager.CloseUnused() // before bind, because the configuration can have ":80" instead of "10.0.0.1:80" now
+	awaitsUDP := s.serviceManager.CloseUnused() // before bind, because the configuration can have ":80" instead of "10.0.0.1:80" now
 	for _, l := range s.listeners {
 		if err := l.bind(); err != nil && !l.isAdded() {
 			return err
 		}
-		if err := s.bindUDPLocked(l, l.state.Load()); err != nil {
+		err := s.bindUDPLocked(l, l.state.Load())
+		for end := time.Now().Add(2 * time.Second); awaitsUDP && errors.Is(err, syscall.EADDRINUSE) && time.Now().Before(end); {
+			time.Sleep(20 * time.Millisecond)
+			err = s.bindUDPLocked(l, l.state.Load())
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -37,7 +37,7 @@ func lockStateDir(dir string) (*os.File, error) {
 	files.GiveToFolderOwner(lock)
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		lock.Close()
-		return nil, fmt.Errorf("%w %q; stop it, or give each a different loadbalancer.name", errStateInUse, dir)
+		return nil, fmt.Errorf("%w %q; stop it, or give each a different loadbalancer.name and state_dir", errStateInUse, dir)
 	}
 	lock.Truncate(0) // after an error, a second process waits in vain
 	return lock, nil
@@ -72,6 +72,9 @@ func hasReplacedProcess(dir string) bool {
 // stopMargin is how much longer than timeouts.drain a start waits for the end of a stop.
 const stopMargin = time.Minute
 
+// deathMargin is how long a start waits for any other process, which can have been killed a moment ago.
+const deathMargin = time.Second
+
 // awaitStop waits while the process that has locked a folder finishes its requests. Its ports are free by then, so this one
 // would serve without its tenants and orders.
 func awaitStop(cfg *config.Config, log zerolog.Logger) (hasWaited bool) {
@@ -79,6 +82,9 @@ func awaitStop(cfg *config.Config, log zerolog.Logger) (hasWaited bool) {
 		if !hasWaited {
 			log.Info().Str("state_dir", cfg.StateDir).Msg("waiting for the previous process, which is stopping")
 		}
+		time.Sleep(20 * time.Millisecond)
+	}
+	for end := time.Now().Add(deathMargin); cfg.StateDir != "" && isLocked(cfg.StateDir) && time.Now().Before(end); {
 		time.Sleep(20 * time.Millisecond)
 	}
 	return hasWaited

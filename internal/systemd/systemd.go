@@ -18,6 +18,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 )
 
 const (
@@ -134,6 +135,9 @@ func copyFile(l io.Closer) (f *os.File, err error) {
 	return f, errors.Join(failed, err)
 }
 
+// sendTimeout keeps a manager that hangs from holding up a stop.
+const sendTimeout = 5 * time.Second
+
 // Notify sends a state, such as READY=1.
 func (m *Manager) Notify(state string) error { return m.send(state, nil) }
 
@@ -141,6 +145,7 @@ func (m *Manager) send(text string, rights []byte) error {
 	if m == nil || m.conn == nil {
 		return nil
 	}
+	m.conn.SetWriteDeadline(time.Now().Add(sendTimeout))
 	if _, _, err := m.conn.WriteMsgUnix([]byte(text), rights, m.address); err != nil {
 		return fmt.Errorf("cannot send %q to systemd: %w", text, err)
 	}
@@ -176,17 +181,18 @@ func (m *Manager) KeepUnused(keep bool) {
 
 // CloseUnused closes the sockets of the previous process that Listener has not
 // returned. Otherwise their clients would wait for a response, and other listeners
-// could not use their ports.
-func (m *Manager) CloseUnused() {
+// could not use their ports. Those of UDP are free only a little later.
+func (m *Manager) CloseUnused() (hasClosedUDP bool) {
 	if m == nil {
-		return
+		return false
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.keep {
-		return
+		return false
 	}
 	for name, l := range m.sockets {
+		hasClosedUDP = hasClosedUDP || strings.HasPrefix(name, Packets)
 		m.send("FDSTOREREMOVE=1\nFDNAME="+name, nil)
 		if s, ok := l.(syscall.Conn); ok && !strings.HasPrefix(name, Packets) { // the previous process still needs its packets
 			if raw, err := s.SyscallConn(); err == nil {
@@ -196,6 +202,7 @@ func (m *Manager) CloseUnused() {
 		l.Close()
 	}
 	clear(m.sockets)
+	return hasClosedUDP
 }
 
 // Keep lets systemd keep the socket for a configured address open until the next process
