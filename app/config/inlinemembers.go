@@ -30,6 +30,7 @@ func parseMemberAddress(s string) (string, error) {
 	}
 	for _, prefix := range []string{"unix//", "http://unix:/"} { // of Caddy and nginx
 		if path, ok := strings.CutPrefix(s, prefix); ok {
+			path, _, _ = strings.Cut(path, ":") // a URI follows
 			return "", problem.New("a socket is written in another way", balancer.SocketHost(path))
 		}
 	}

@@ -31,8 +31,8 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 			then, thenList, err := entriesOf(with, path)
 			note(err)
 			drops = edits.Dropped(func(e order.Edit, name string) bool {
-				_, hasHeir := now[name] // then an edit of its line is no loss, if the new file is from after the removal
-				isNoted := hasHeir && thenList != nil && len(e.Removed) == len(e.Tenants) && !slices.ContainsFunc(e.Removed, func(id tenant.ID) bool {
+				// If the new file is from after a removal, its line with that name is of another tenant.
+				isNoted := nowList != nil && thenList != nil && len(e.Removed) == len(e.Tenants) && !slices.ContainsFunc(e.Removed, func(id tenant.ID) bool {
 					return thenList.DeletedAt(id) < max(nowList.DeletedAt(id), 1)
 				})
 				return now[name] != then[name] && !isNoted

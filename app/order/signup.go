@@ -240,7 +240,7 @@ func createTenant(c *Call, in *struct {
 	Name string `query:"name" doc:"letters, digits, dots, hyphens and underscores"`
 	ID   int64  `query:"id" min:"1" max:"4611686018427387903" doc:"missing: one that no tenant has had"`
 	tenantFields
-	Call string `header:"Idempotency-Key" doc:"any text that is new for each sign-up; a repeat with it, or with the same id, returns the tenant in place of 409, until that is deleted, loses its name in a conflict, or is imported elsewhere"`
+	Call string `header:"Idempotency-Key" doc:"any text that is new for each sign-up; with another name it makes another tenant; a repeat with it, or with the same id, returns the tenant in place of 409, until that is deleted, loses its name in a conflict, or is imported elsewhere"`
 	DryRun
 }) (*TenantResult, error) {
 	if err := c.requireStore("add"); err != nil {
