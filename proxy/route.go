@@ -85,6 +85,9 @@ func (x *exchange) route() (f fault) {
 	if r.decision.SplitByChance() != nil {
 		x.routed = r.routeSplit(table)
 	}
+	if x.routed == unknownHost { // by the allow_from of the tenant's cluster
+		r.counted.keptOut = true
+	}
 	return noFault
 }
 

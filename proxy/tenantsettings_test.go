@@ -183,6 +183,20 @@ func TestStrangersUseNoQuota(t *testing.T) {
 	}
 }
 
+// TestStrangersAtSubDomain: routing knows the tenant before it finds that the host does not exist for this client.
+func TestStrangersAtSubDomain(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}", tenantsFile: "name,id\nacme,1\n",
+		services: `app: {hosts: ["*.app.test"], rules: [{path_prefix: /admin, sub_domain: mgt}],
+			domains: {web: {sub_domains: {worker: {}, mgt: {hosts: [], allow_from: [10.0.0.0/8]}}}}}`})
+	s.countQuotas()
+	s.want("GET acme.app.test/admin", "status 404")
+	s.want("GET acme.app.test/", "status 200")
+	if bill := s.bills()["acme"]; bill.Requests() != 1 {
+		t.Errorf("acme pays for %d requests, want 1", bill.Requests())
+	}
+}
+
 func TestRulesForPlans(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{app: cacheable, tenants: "directory: {file: tenants.csv}, plans: {gold: {}, free: {}}",
