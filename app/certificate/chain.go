@@ -3,8 +3,9 @@ package certificate
 import (
 	"bytes"
 	"context"
-	"crypto/x509"
+	"encoding/asn1"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -68,10 +69,17 @@ func (d *download) receive(resp *http.Response) error {
 func issuedFromPEM(host string, text, privateKey []byte) (*issued, error) {
 	var chain [][]byte
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if _, err := x509.ParseCertificate(block.Bytes); err != nil && !strings.Contains(err.Error(), "negative serial") { // old CAs have one
-			return nil, fmt.Errorf("part %d of the chain, %q, is no certificate: %w", len(chain)+1, block.Type, err)
+		var form struct { // package x509 would refuse what clients take, such as other curves
+			Signed, Algorithm asn1.RawValue
+			Signature         asn1.BitString
+		}
+		if more, err := asn1.Unmarshal(block.Bytes, &form); err != nil || len(more) > 0 || block.Type != "CERTIFICATE" {
+			return nil, fmt.Errorf("part %d of the chain, %q, is no certificate", len(chain)+1, block.Type)
 		}
 		chain = append(chain, block.Bytes)
+	}
+	if len(chain) < bytes.Count(text, []byte("-----BEGIN")) { // Decode skips it
+		return nil, errors.New("a part of the chain is damaged")
 	}
 	return newIssued(host, chain, privateKey)
 }
