@@ -40,7 +40,7 @@ func (c *clientConn) usesHTTP1(cfg *activeConfig) bool {
 	if c.tls || c.carrier != nil || mode != HTTP2Always && (mode == HTTP2Never || c.tlsInFrontPort == 0) {
 		return true
 	}
-	line, _, _ := bytes.Cut(c.in.Unread(), []byte("\r\n"))
+	line, _, _ := bytes.Cut(bytes.TrimLeft(c.in.Unread(), "\r\n"), []byte("\r\n"))
 	if string(line) == "PRI * HTTP/2.0" {
 		c.startHTTP2(cfg)
 		return false

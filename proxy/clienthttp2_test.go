@@ -3,6 +3,7 @@ package proxy
 import (
 	"io"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -31,6 +32,19 @@ func TestUnreadEnd(t *testing.T) {
 	}
 	if n := p.router.Table().Clusters()[0].State.InFlight.Load(); n != 0 || p.InFlight() != 2 {
 		t.Errorf("%d requests at the members, %d unfinished responses, want 0 and 2", n, p.InFlight())
+	}
+}
+
+func TestEmptyLineBeforeFirstRequest(t *testing.T) {
+	p := startCluster(t, func(c *Config) { c.Listeners[0].HTTP2 = HTTP2Always }, balancer.ClusterConfig{}, nil)
+	c, err := net.Dial("tcp", p.address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	io.WriteString(c, "\r\nGET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n")
+	if got, _ := io.ReadAll(c); !strings.HasPrefix(string(got), "HTTP/1.1 503 ") {
+		t.Errorf("got %q", got)
 	}
 }
 
