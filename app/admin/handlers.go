@@ -95,7 +95,7 @@ func (s *Server) readRoutes() []route {
 		{method: "GET", path: "/api/v1/members", public: true, summary: "all members and their state; rejected members, and why", handle: s.members, response: MemberList{}},
 		{method: "GET", path: "/api/v1/members/{member}", public: true, summary: "one member, by ID or DOMAIN%2FID", handle: s.member, response: order.MembersResponse{}},
 		{method: "GET", path: "/api/v1/tenants", forTenants: true, summary: "a page of the tenants, the state of their directory, and the busiest ones", handle: s.tenants, query: append(top, order.TenantList().Params...), response: TenantsOverview{}},
-		{method: "GET", path: "/api/v1/tenants/known", forTenants: true, summary: "all known tenants, as a tenants file", handle: s.knownTenants, contentType: "text/csv; charset=utf-8"},
+		{method: "GET", path: "/api/v1/tenants/known", forTenants: true, summary: "all known tenants, as a tenants file without their hosts and orders", handle: s.knownTenants, contentType: "text/csv; charset=utf-8"},
 		{method: "POST", path: explainPath, public: true, summary: "how Jetway would handle a request, and why; the request is not sent", handle: s.explain, body: ExplainRequest{}, response: Explanation{}},
 		{method: "GET", path: "/api/v1/tenants/{tenant}", forTenants: true, forOneTenant: s.ownState, summary: "one tenant: id, state, plan, hosts, settings, where its requests go, its quotas, and its figures of the last hour", handle: s.tenant,
 			query: []parameter{order.QueryParam[bool]("day", "also return the last 24 hours, and why it suffers")}, response: TenantView{}},

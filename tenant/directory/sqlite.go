@@ -75,7 +75,7 @@ func (c *SQL) CheckSQLite() error {
 		file = shellQuote(sqlitePath(c.DSN))
 	}
 	return problem.New("driver sqlite can run only the default query",
-		fmt.Sprintf("tenants.directory.file: tenants.csv, made by: sqlite3 -csv %s %s > tenants.csv", file, shellQuote(all)))
+		fmt.Sprintf("tenants.directory.file: tenants.csv, with a header line if it has further columns, made by: sqlite3 -csv %s %s > tenants.csv", file, shellQuote(all)))
 }
 
 func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

@@ -12,7 +12,7 @@ config:
       - {address: ":8080", public_port: 80}
       # For HTTPS, name the Secret with your certificate in "files", and add:
       #- {address: ":8443", public_port: 443, tls: {certificates: [{cert_file: tls.crt, key_file: tls.key}]}}
-    timeouts: {drain: 30s}
+    timeouts: {drain: 30s}                  # with the unit s, m or h, and without a variable
     state_dir: /tmp/state                   # ends with the pod, unless persistence is enabled
     apply_large_changes: true               # Kubernetes never delivers half of a file
   membership:
