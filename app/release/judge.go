@@ -250,7 +250,7 @@ func (j *judge) look(now time.Time) (Verdict, string) {
 	case served < requestsMin:
 		return Unknown, fmt.Sprintf("%s has served %d of the %d requests that a comparison needs", j.to, served, requestsMin)
 	case j.failsMostly():
-		return Unclear, fmt.Sprintf("most requests to %s fail, as they did before", j.to)
+		return Unclear, fmt.Sprintf("most of the latest requests to %s have failed", j.to)
 	}
 	return Good, "no worse than before"
 }

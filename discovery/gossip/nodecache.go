@@ -155,8 +155,8 @@ func (p *nodeCache) randomLostNodes(most int) []netip.AddrPort {
 	return out[:min(len(out), most)]
 }
 
-// save writes the file if its content has changed, at most every 30 seconds
-// unless last is set. It returns an error if the write failed.
+// save writes the file if its content has changed. Unless last is set, it pauses for up to 30 seconds after a write, but less with
+// few nodes: these can all be load balancers that crash together. It returns an error if the write failed.
 func (p *nodeCache) save(now time.Time, last bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -170,7 +170,7 @@ func (p *nodeCache) save(now time.Time, last bool) error {
 	if text.String() == p.savedText || text.Len() == 0 {
 		return nil // keep the old file if there is no node to store
 	}
-	p.nextSave = now.Add(nodesSaveInterval)
+	p.nextSave = now.Add(min(time.Duration(len(p.nodes))*time.Second, nodesSaveInterval))
 	if last {
 		p.saver.Wait()
 		defer p.saver.Wait()

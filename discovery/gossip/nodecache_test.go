@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"context"
+	"net/netip"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -96,4 +97,18 @@ func TestSteadiness(t *testing.T) {
 			t.Fatal(noted)
 		}
 	})
+}
+
+func TestFewNodesAreSavedSoon(t *testing.T) {
+	dir, now := t.TempDir(), time.Now()
+	p := newNodeCache(dir, zerolog.Nop())
+	for i, node := range []string{"10.0.0.1:7946", "10.0.0.2:7946"} {
+		p.suggest(netip.MustParseAddrPort(node), now)
+		p.save(now.Add(time.Duration(i)*time.Second), false)
+		p.saver.Wait()
+	}
+	next := newNodeCache(dir, zerolog.Nop())
+	if next.load(now); next.len() != 2 {
+		t.Errorf("the file has %v", next.addresses())
+	}
 }
