@@ -17,7 +17,7 @@ func (x *exchange) redirectListener() fault {
 // redirectDomain sends the client to HTTPS if the domain wants this.
 func (x *exchange) redirectDomain() fault {
 	r := &x.request
-	if c := r.decision.Cluster; c == nil || !r.redirects(c.Config.RedirectPort) {
+	if c := r.decision.Cluster; c == nil || x.routed == unknownHost || !r.redirects(c.Config.RedirectPort) {
 		return noFault
 	}
 	r.counted.keptOut = r.filters.IsActive() && r.filters.HasLogin()
@@ -85,9 +85,7 @@ func (x *exchange) route() (f fault) {
 	if r.decision.SplitByChance() != nil {
 		x.routed = r.routeSplit(table)
 	}
-	if x.routed == unknownHost { // by the allow_from of the tenant's cluster
-		r.counted.keptOut = true
-	}
+	r.counted.keptOut = x.routed == unknownHost // by the allow_from of the tenant's cluster
 	return noFault
 }
 

@@ -197,6 +197,21 @@ func TestStrangersAtSubDomain(t *testing.T) {
 	}
 }
 
+// TestStrangersAtPrivateDomain get no redirect, and no place among the held requests.
+func TestStrangersAtPrivateDomain(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{balancer: behindProxy, tenants: "directory: {file: tenants.csv}", tenantsFile: "name,id\nacme,1\nbolt,2\n",
+		services: `app: {hosts: ["*.app.test"], redirect: https, domains: {web: {}, fast: {tenants: [acme], allow_from: [10.0.0.0/8]}}}`})
+	s.countQuotas()
+	s.router.SetMove(balancer.Move{ID: 2, Tenant: "bolt", From: "web", To: "fast", Begun: true, StayTill: time.Now().Add(time.Hour)}, true)
+	s.order(orders.Record{ChangedAt: 1, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Holding}})
+	s.want("GET acme.app.test/", "status 404")
+	s.want("GET bolt.app.test/", "status 404")
+	if bill := s.bills()[""]; bill.Requests() != 2 {
+		t.Errorf("nobody pays for %d requests, want 2", bill.Requests())
+	}
+}
+
 func TestRulesForPlans(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{app: cacheable, tenants: "directory: {file: tenants.csv}, plans: {gold: {}, free: {}}",

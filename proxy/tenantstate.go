@@ -92,7 +92,7 @@ func (x *exchange) findDomain() (f fault) {
 			r.counted.keptOut, f = true, tenantPaused
 			break
 		}
-		if r.decision.Cluster == nil && r.decision.Orders == "" || !r.hasTenantName() || x.checkState() != noFault && !r.table.Orders().Waiting() {
+		if x.routed == unknownHost || r.decision.Cluster == nil && r.decision.Orders == "" || !r.hasTenantName() || x.checkState() != noFault && !r.table.Orders().Waiting() {
 			break // no member gets it
 		}
 		table := r.enterFlight()
