@@ -3,7 +3,7 @@ package certificate
 import (
 	"bytes"
 	"context"
-	"encoding/asn1"
+	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -69,16 +69,13 @@ func (d *download) receive(resp *http.Response) error {
 func issuedFromPEM(host string, text, privateKey []byte) (*issued, error) {
 	var chain [][]byte
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		var form struct { // package x509 would refuse what clients take, such as other curves
-			Signed, Algorithm asn1.RawValue
-			Signature         asn1.BitString
-		}
-		if more, err := asn1.Unmarshal(block.Bytes, &form); err != nil || len(more) > 0 || block.Type != "CERTIFICATE" {
-			return nil, fmt.Errorf("part %d of the chain, %q, is no certificate", len(chain)+1, block.Type)
+		// Clients take more than package x509 does.
+		if _, err := x509.ParseCertificate(block.Bytes); err != nil && !strings.Contains(err.Error(), "negative serial") && !strings.Contains(err.Error(), "unsupported") {
+			return nil, fmt.Errorf("part %d of the chain, %q, is no certificate: %w", len(chain)+1, block.Type, err)
 		}
 		chain = append(chain, block.Bytes)
 	}
-	if len(chain) < bytes.Count(text, []byte("-----BEGIN")) { // Decode skips it
+	if len(chain) < max(bytes.Count(text, []byte("--BEGIN")), bytes.Count(text, []byte("--END"))) { // Decode skips it
 		return nil, errors.New("a part of the chain is damaged")
 	}
 	return newIssued(host, chain, privateKey)

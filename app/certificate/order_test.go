@@ -351,5 +351,6 @@ func TestUselessCertificate(t *testing.T) {
 	f(-2*time.Hour, -time.Hour, "", "the old one stays", false)
 	f(0, time.Hour, "-----BEGIN EC PRIVATE KEY-----\nAAAA\n-----END EC PRIVATE KEY-----\n", "is no certificate", true)
 	f(0, time.Hour, "-----BEGIN CERTIFICATE-----\nAAAA\n", "is damaged", true)
+	f(0, time.Hour, "AAAA\n-----END CERTIFICATE-----\n", "is damaged", true)
 	f(0, time.Hour, "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "is no certificate", true)
 }
