@@ -176,7 +176,8 @@ type Limits struct {
 	StreamsPerConnection int `key:"streams_per_connection" default:"128" min:"1" max:"10000"`
 	// largest number of upgraded connections (WebSocket); 0: no limit
 	Upgrades int `key:"upgrades"`
-	// memory of the [cache](cache.md) for all services; 0B: 256MiB, or 15 % of the memory if that is less
+	// memory of the [cache](cache.md) for all services; 0B: 256MiB, or 15 % of the memory if that is less. A response that is on its way while its tenant is deleted
+	// stays there until others displace it, but nobody gets it
 	Cache int64 `key:"cache" is:"size"`
 }
 

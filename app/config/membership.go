@@ -56,13 +56,15 @@ func (d *decoder) checkGossip(c *Config, claims *listenAddresses) {
 // and the tag one says what an element is. To add a kind, add a field. Gossip and
 // static members are not here, because other sections depend on them.
 type sources struct {
-	// commands that return members, see [commands](membership.md#commands)
+	// commands that return members, see [commands](membership.md#commands); they get the keys of AWS if `aws` does not use these
 	Exec []*source.Exec `key:"exec" one:"command"`
-	// DNS names that list members, for example of Consul, Kubernetes or Docker, see [members](membership.md#dns-records)
+	// DNS names that list members, for example of Consul, Kubernetes or Docker, see [members](membership.md#dns-records). A member is called as the
+	// target of its SRV record, so with another target it is another member, without the drain
 	DNSRecords []*source.DNSRecords `key:"dns_records" one:"DNS name"`
 	// members that run in Kubernetes, see [Kubernetes](kubernetes.md); {} is enough in a pod
 	Kubernetes *source.Kubernetes `key:"kubernetes"`
-	// EC2 instances that are members, see [AWS](membership.md#aws)
+	// EC2 instances that are members, see [AWS](membership.md#aws). One that its Auto Scaling group no longer lists drains at once; until Auto Scaling
+	// has answered within 5 s for the first time, all running ones serve
 	AWS []*source.AWS `key:"aws" one:"source"`
 }
 

@@ -32,7 +32,7 @@ const (
 // awsGroups has what the Auto Scaling groups have said about their instances.
 type awsGroups struct {
 	states map[string]awsService // of the last complete answer, by instance; nil: there was none
-	denied bool                  // the last request was not allowed
+	denied bool                  // a request was not allowed, and none has succeeded since
 }
 
 // serviceOf returns whether an instance serves. One of a group does so only if the group says
@@ -64,7 +64,7 @@ func (g *awsGroups) update(ctx context.Context, client *aws.Client, instances []
 			form.Set(fmt.Sprintf("AutoScalingGroupNames.member.%d", i+1), group)
 		}
 		found, err := describeGroups(ctx, client, form)
-		if g.denied = aws.IsDenied(err); err != nil {
+		if g.denied = aws.IsDenied(err) || g.denied && err != nil; err != nil {
 			return err
 		}
 		for _, group := range found {
