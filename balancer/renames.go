@@ -43,11 +43,20 @@ func (r *Router) OrdersLostBy(next Config) ([]string, error) {
 	after.setReleases(releases)
 	after.moves = &r.moves
 
-	lost, all := map[string]bool{}, change{before, after, old.Members, next.Members}.renamings(partsOf(&old), partsOf(&next), successors)
-	for _, n := range all {
-		if on := r.maintenance.Load(); on != nil && (*on)[n.old.Service] != nil && (*on)[n.next.Service] == nil {
-			lost[fmt.Sprintf(`service %s is in maintenance: run "jetway maintenance off %[1]s"`, n.old.Service)] = true
+	was, is := partsOf(&old), partsOf(&next)
+	lost, all := map[string]bool{}, change{before, after, old.Members, next.Members}.renamings(was, is, successors)
+	followsMaintenance := func(old, next string) {
+		if on := r.maintenance.Load(); on != nil && (*on)[old] != nil && (*on)[next] == nil {
+			lost[fmt.Sprintf(`service %s is in maintenance: run "jetway maintenance off %[1]s"`, old)] = true
 		}
+	}
+	for service := range successors { // it can keep its hosts, as for a redirect
+		for _, heir := range heirsOf(service, was, is) {
+			followsMaintenance(service, heir)
+		}
+	}
+	for _, n := range all {
+		followsMaintenance(n.old.Service, n.next.Service)
 		lost[n.lostRelease()] = true
 	}
 	all = slices.DeleteFunc(all, func(n renaming) bool { return !n.next.clusters[0].Config.HasDomain() }) // these have no tenants
