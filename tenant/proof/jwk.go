@@ -168,10 +168,19 @@ func parseKeySet(data []byte, withSecrets bool) (list keyList, err error) {
 	}
 	for i, raw := range raws {
 		var j jwk
+		var more struct { // a key with these is not kept, or does not need them
+			D   string
+			Ops []string `json:"key_ops"`
+		}
+		_ = json.Unmarshal(raw, &more) // then it has none
 		flaw := "is no JSON object"
 		err := json.Unmarshal(raw, &j) // one odd key must not hide the others
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
 			flaw = fmt.Sprintf("has a %s that is no text in quotes", wrong.Field)
+		} else if more.D != "" && !withSecrets {
+			flaw = "is published with its private part"
+		} else if len(more.Ops) > 0 && !slices.Contains(more.Ops, "verify") && !slices.Contains(more.Ops, "sign") {
+			j.Use, flaw = "enc", "has key_ops without verify"
 		} else if usable := keysOf([]jwk{j}, withSecrets); usable != nil {
 			list.keys = append(list.keys, usable...)
 			continue
@@ -239,7 +248,7 @@ func parseKeysFile(data []byte) (list keyList, err error) {
 	const expected = "JWKS, or PEM with public keys or certificates"
 	if len(bytes.TrimSpace(data)) == 0 {
 		return list, problem.New("is empty", expected)
-	} else if bytes.Contains(data, []byte("{")) && !bytes.Contains(data, []byte("-----BEGIN")) {
+	} else if json.Valid(data) || bytes.Contains(data, []byte("{")) && !bytes.Contains(data, []byte("-----BEGIN")) { // JSON can have PEM in a text
 		list, err = parseKeySet(data, true)
 		return list, cmp.Or(err, list.none)
 	}

@@ -412,6 +412,9 @@ func TestKeysFiles(t *testing.T) {
 			t.Errorf("%q: got %v, want %s", text, err, want)
 		}
 	}
+	if list, _ := parseKeySet([]byte(`{"d": "AAAA", `+key[1:]), false); list.keys != nil || !strings.Contains(fmt.Sprint(list.ignored), "private part") {
+		t.Errorf("a published private key: %+v", list)
+	}
 }
 
 // TestFailuresAreLimited: neither other clients nor known tokens notice.
