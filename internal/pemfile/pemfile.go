@@ -134,6 +134,10 @@ func (c certificate) renews(other certificate) bool {
 	if a == nil || b == nil {
 		return false
 	}
+	isSelfSigned := func(c *x509.Certificate) bool { return bytes.Equal(c.RawIssuer, c.RawSubject) }
+	if !b.IsCA && isSelfSigned(b) && bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) && !isSelfSigned(a) {
+		return a.NotBefore.Before(now) && now.Before(a.NotAfter) && (len(b.DNSNames) == 0 || slices.Equal(a.DNSNames, b.DNSNames)) // keytool makes such a one with each key
+	}
 	isSameWay := bytes.Equal(a.RawIssuer, b.RawIssuer)
 	if b.NotAfter.Before(now) {
 		isSameWay = isSameWay || !b.IsCA
