@@ -25,7 +25,7 @@ type HealthConfig struct {
 	// time between two checks of a member, plus or minus a tenth
 	Interval time.Duration `key:"interval" default:"2s" min:"50ms" max:"1h"`
 	// for one check.
-	// After a start or upgrade, a member that was down gets requests after one good check, or after 1 s without a result. Only one that hangs
+	// After a start or upgrade, a member that was down gets requests after one good check, or after 1 s without a result, and so does one that is added in the first 10 s. Only one that hangs
 	// stays down through an upgrade, until `rise` checks have passed
 	Timeout time.Duration `key:"timeout" default:"1s" min:"50ms" max:"1h"`
 	// failed checks in a row until Jetway stops using a member

@@ -18,7 +18,7 @@ type Config struct {
 	// address for messages of the certificate authority; empty: none. It counts only for a new account
 	Email string `key:"email" is:"email"`
 	// the ACME directory of the authority; if you use Jetway with it, you accept its terms of service. Jetway reads it again only at a restart or
-	// upgrade. A certificate that begins over a minute after now waits only if an older one works. Jetway has no command to replace an account that the authority has deactivated
+	// upgrade. A certificate that begins over a minute after now waits only if an older one works. Jetway checks the form of a chain, not its signatures. It has no command to replace an account that the authority has deactivated
 	Directory string `key:"directory" is:"URL" default:"https://acme-v02.api.letsencrypt.org/directory"`
 	// PEM, CAs that sign the certificate of the directory itself; for your own authority, which can also issue
 	// certificates for internal names; empty: the system's CAs

@@ -36,7 +36,8 @@ the domain, the session, all members with their scores, the chosen member, and
 the headers that it would receive. Jetway sends nothing to the member and counts
 nothing. For a token or key in a header or cookie it shows each check, but never
 the secret. It does ask the service of forward_auth. The request has no client
-certificate. For a paused tenant, the result is that after the pause.
+certificate. For a paused tenant, the result is that after the pause, but
+without the new domain of a cutover.
 
 The running Jetway decides as for a real request. With --offline the decision
 uses only the configuration file: it knows only static members and does not

@@ -152,7 +152,7 @@ func ejectCommand() *cobra.Command {
 move to other members. To keep the sessions, use "jetway drain" instead.
 
 Peers follow for only 10 seconds. So run the command on each load balancer.
-A crash ends it.`,
+A restart ends it, and so can a change of the addresses of a host name.`,
 		Example: "  jetway eject w1 --for 10m",
 		Args:    requireMembers,
 	}

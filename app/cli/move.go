@@ -30,6 +30,7 @@ move in each service.
 Afterwards, change the configuration or the directory, so that it says the same.
 The move ends when both are done. With peers, run the command on one of them,
 but look at the list on each, because it counts only the requests there.
+Those that an allow_from refuses can count for the wrong domain.
 A cutover outranks a move at a load balancer that has not heard of it yet.
 
 If each domain has its own data, use --cutover: then the two domains never serve

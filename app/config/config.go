@@ -60,7 +60,8 @@ type Config struct {
 	Gossip *gossip.Config `key:"membership.gossip,restart"`
 	// where members come from; you can combine all sources
 	Sources sources `key:"membership"`
-	// how Jetway resolves the names in join, static, exec and dns_records
+	// how Jetway resolves the names in join, static, exec and dns_records. A host name that DNS no longer has keeps its last addresses, even if
+	// another server gets them; so use `dns_records` where addresses are soon used again, as in Docker
 	DNS discovery.DNSConfig `key:"membership.dns"`
 	// members that do not use gossip
 	StaticMembers []balancer.Member `key:"membership.static"`
