@@ -231,7 +231,7 @@ func tokens() Kind {
 func createToken(c *Call, in *struct {
 	Name   string `query:"name" doc:"names the token in the audit log"`
 	Scope  Scope  `query:"scope" doc:"'what' it allows: all, read, tenants or tenant"`
-	Tenant string `query:"tenant" names:"tenant" doc:"it can only read the state and usage of the tenant with this 'name'"`
+	Tenant string `query:"tenant" names:"tenant" doc:"it can only read the state and usage of the tenant with this 'name'; if a peer that is away has just given that to another tenant, make the token anew"`
 }) (*NewToken, error) {
 	if in.Tenant != "" {
 		in.Scope = cmp.Or(in.Scope, ScopeOneTenant)
