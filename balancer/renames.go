@@ -43,23 +43,16 @@ func (r *Router) OrdersLostBy(next Config) ([]string, error) {
 	after.setReleases(releases)
 	after.moves = &r.moves
 
-	was, is := partsOf(&old), partsOf(&next)
-	lost, all := map[string]bool{}, change{before, after, old.Members, next.Members}.renamings(was, is, successors)
-	followsMaintenance := func(old, next string) {
-		if on := r.maintenance.Load(); on != nil && (*on)[old] != nil && (*on)[next] == nil {
-			lost[fmt.Sprintf(`service %s is in maintenance: run "jetway maintenance off %[1]s"`, old)] = true
-		}
-	}
-	for service := range successors { // it can keep its hosts, as for a redirect
-		for _, heir := range heirsOf(service, was, is) {
-			followsMaintenance(service, heir)
-		}
-	}
+	lost, all := map[string]bool{}, change{before, after, old.Members, next.Members}.renamings(partsOf(&old), partsOf(&next), successors)
 	for _, n := range all {
-		followsMaintenance(n.old.Service, n.next.Service)
 		lost[n.lostRelease()] = true
 	}
-	all = slices.DeleteFunc(all, func(n renaming) bool { return !n.next.clusters[0].Config.HasDomain() }) // these have no tenants
+	all = slices.DeleteFunc(all, func(n renaming) bool { return !n.next.clusters[0].Config.HasDomain() }) // these have no tenants, and no maintenance
+	for _, n := range all {
+		if on := r.maintenance.Load(); on != nil && (*on)[n.old.Service] != nil && (*on)[n.next.Service] == nil {
+			lost[fmt.Sprintf(`service %s is in maintenance: run "jetway maintenance off %[1]s"`, n.old.Service)] = true
+		}
+	}
 	for record := range before.orders.All() {
 		if !mayNameService(record) {
 			continue
@@ -145,7 +138,9 @@ func (c change) renamings(was, is configParts, successors map[string][]string) (
 			if slices.Contains(services, same.Service) {
 				list = append(list, renaming{change: c, old: old, next: same})
 			}
-			continue
+			if heirs := heirsOf(old.Service, was, is); same.clusters[0].Config.HasDomain() && (heirs == nil || slices.Contains(heirs, same.Service)) { // otherwise it can redirect to the new host
+				continue
+			}
 		}
 		for key, next := range after.hosts {
 			if slices.Contains(services, next.Service) && before.hosts[key] == nil {

@@ -2,8 +2,13 @@ package balancer
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
+
+	"jetway/internal/store"
+	"jetway/tenant"
+	"jetway/tenant/orders"
 )
 
 // TestMaintenanceOfRenamedService: if its name and its host change at once, only the members tell that it is the same one.
@@ -25,4 +30,24 @@ func TestMaintenanceOfRenamedService(t *testing.T) {
 	f("a", false, true)
 	f("a b", true, true)
 	f("c", false, false)
+}
+
+// TestOldHostBecomesRedirect: the orders count where the servers are, and not at the redirect.
+func TestOldHostBecomesRedirect(t *testing.T) {
+	f := func(service, want string) {
+		t.Helper()
+		old, next := example(t), example(t)
+		old.Clusters, old.Members = []ClusterConfig{cluster(t, "php", "php", "worker", "*", "php.test")}, map[string]string{"php": "a"}
+		next.Clusters, next.Members = []ClusterConfig{cluster(t, service, service, "worker", "*", "shop.test"), cluster(t, "old", "", "worker", "*", "php.test")}, map[string]string{service: "a"}
+		r := newRouter(t, old)
+		r.opts.Orders = orders.NewBook(store.New(store.Options{}))
+		r.rebuildLocked()
+		r.opts.Orders.Merge(func(string) tenant.ID { return 5 }, &orders.Record{Tenant: "t5", ChangedAt: 1, States: map[string]orders.State{"php": {Number: 1, State: tenant.Suspended}}})
+		r.maintenance.Store(&map[string]*Maintenance{"php": {}})
+		if lost, err := r.OrdersLostBy(next); err != nil || !regexp.MustCompile(want).MatchString(fmt.Sprint(lost)) {
+			t.Errorf("with the service %s: %q, %v", service, lost, err)
+		}
+	}
+	f("shop", "php is in maintenance.*t5 is suspended")
+	f("php", `^\[\]$`)
 }
