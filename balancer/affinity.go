@@ -27,7 +27,8 @@ type Affinity struct {
 	KeyFile string `key:"key_file" is:"file" check:"cookie keys"`
 	// the application's session cookies; modes learn and route
 	Cookies []string `key:"cookies" is:"cookie name" default:"JSESSIONID, PHPSESSID"`
-	// do not send unknown session cookies to members; mode learn
+	// do not send unknown session cookies to members; mode learn. It does not keep tenants apart: `;jsessionid=` stays, and so does an unknown cookie beside a known one.
+	// Without it, an unknown session goes by a hash and is not learned, so it moves when members change
 	StripUnknownSessions bool `key:"strip_unknown"`
 	// what identifies a client in mode source; a header must be in its first request too, which `Mcp-Session-Id` is not
 	SourceHeader string `key:"source" is:"address or header:NAME" default:"address"` // the name of the header; empty: the address

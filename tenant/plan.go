@@ -19,7 +19,7 @@ type Limits struct {
 	InFlight int `key:"tenant_in_flight"`
 	// requests of one tenant per second, such as 50 or 0.5; others get 429; 0: no limit. Peers without a direct link can each grant it all
 	Rate float64 `key:"tenant_rate" is:"rate"`
-	// requests of one tenant allowed at once after a pause; 0: as many as in one second
+	// requests of one tenant allowed at once after a pause; 0: as many as in one second. For the first seconds, each peer grants all of both
 	Burst int `key:"tenant_burst" max:"1000000"`
 }
 

@@ -135,8 +135,8 @@ func (c certificate) renews(other certificate) bool {
 		return false
 	}
 	isSelfSigned := func(c *x509.Certificate) bool { return bytes.Equal(c.RawIssuer, c.RawSubject) }
-	if !b.IsCA && isSelfSigned(b) && bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) && !isSelfSigned(a) {
-		return a.NotBefore.Before(now) && now.Before(a.NotAfter) && (len(b.DNSNames) == 0 || slices.Equal(a.DNSNames, b.DNSNames)) // keytool makes such a one with each key
+	if !a.IsCA && isSelfSigned(b) && bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) && !isSelfSigned(a) {
+		return now.Before(a.NotAfter) // keytool makes such a one with each key
 	}
 	isSameWay := bytes.Equal(a.RawIssuer, b.RawIssuer)
 	if b.NotAfter.Before(now) {

@@ -192,7 +192,7 @@ func TestNoKeyIsDroppedSilently(t *testing.T) {
 		{set(b.jwk.X[:9], b.jwk.X[:9]+" "), "2 keys"}, {`{"keys": [` + asJWK(a) + `], "keys": [` + asJWK(b) + "]}", "2 keys"},
 		{set(`"kid":"2"`, `"kid":2`), "number 2 has a kid that is no text"}, {set(b.jwk.X, b.jwk.X[4:]), "number 2 has a value that is missing"},
 		{set("{", `{"use":"signature",`), `number 2 has the use "signature"`}, {set("{", `{"use":"enc",`), "1 keys []"},
-		{set("{", `{"key_ops":["encrypt"],`), "1 keys []"}, {set("{", `{"key_ops":["verify"],"cert":"-----BEGIN CERTIFICATE-----",`), "2 keys []"},
+		{set("{", `{"key_ops":["encrypt"],`), "1 keys []"}, {set("{", `{"key_ops":["Verify"],`), "number 2 has key_ops without verify"}, {set("{", `{"key_ops":["verify"],"cert":"-----BEGIN CERTIFICATE-----",`), "2 keys []"},
 	} {
 		list, err := parseKeysFile([]byte(c[0]))
 		if got := fmt.Sprint(len(list.keys), " keys ", list.ignored, err); !strings.Contains(got, c[1]) {

@@ -180,7 +180,9 @@ func parseKeySet(data []byte, withSecrets bool) (list keyList, err error) {
 		} else if more.D != "" && !withSecrets {
 			flaw = "is published with its private part"
 		} else if len(more.Ops) > 0 && !slices.Contains(more.Ops, "verify") && !slices.Contains(more.Ops, "sign") {
-			j.Use, flaw = "enc", "has key_ops without verify"
+			if flaw = "has key_ops without verify"; slices.Contains(more.Ops, "encrypt") || slices.Contains(more.Ops, "wrapKey") {
+				j.Use = "enc"
+			}
 		} else if usable := keysOf([]jwk{j}, withSecrets); usable != nil {
 			list.keys = append(list.keys, usable...)
 			continue
