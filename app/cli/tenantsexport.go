@@ -195,6 +195,9 @@ func importToStore(a *apiCall, args []string) error {
 			a.progress.set(fmt.Sprintf("%s tenants: %d of %d", map[bool]string{true: "checking", false: "importing"}[isDry], min(done, len(all)), len(all)))
 			var v order.Imported
 			if err := a.importPart(&v, importBody{part(all, done), part(removed, done), part(lost, done), part(undated, done), isDry}); err != nil && (isDry || done == 0 && !errors.Is(err, errMaybeDone)) {
+				if errors.Is(err, errMaybeDone) {
+					err = fmt.Errorf("%w, but it was only the check", err)
+				}
 				return fmt.Errorf("%s: %w; nothing is imported", args[0], err)
 			} else if err != nil && done == 0 {
 				return fmt.Errorf("%s: %w; you can repeat the command at the same load balancer", args[0], err)

@@ -215,8 +215,9 @@ func importTenants(c *Call, in *struct {
 	}, func(b *store.Batch) {
 		c.Book.NoteLostNames(lost...)
 		c.Book.NoteUndated(removed)
+		hasOthers := len(c.Store.Standings()) > 1
 		for i, t := range all {
-			if s := in.Tenants[i].State; c.isStricter(s, t) {
+			if s := in.Tenants[i].State; c.isStricter(s, t) || hasOthers && c.isRepeated(s, t) {
 				asOf := began
 				if t.IsNew() && c.usesStore() { // no order is older than its tenant
 					asOf = time.Now()
@@ -377,4 +378,9 @@ func (c *Call) isInFileInUse(name string, id int64) bool {
 // isOnlyInOldFile reports whether a tenant is deleted, and the tenants file in use has not added it again.
 func (c *Call) isOnlyInOldFile(name string, id int64) bool {
 	return c.DirectoryConfig().TenantsFile != "" && c.Book.DeletedAt([]byte(name), tenant.KeyOf(name, id)) != 0 && c.Router.Table().Tenants().WhoHas(name).ID == 0
+}
+
+// isRepeated reports whether a tenant has this restriction already. A peer that is away can have ended it.
+func (e *Env) isRepeated(s *tenant.State, t *stored.Tenant) bool {
+	return s != nil && *s != tenant.Active && *s == e.Book.Of([]byte(t.Name), t.ID).StateIn("").State
 }

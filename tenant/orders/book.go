@@ -316,12 +316,12 @@ func (b *Book) PutState(in *store.Batch, name string, id tenant.ID, state tenant
 }
 
 // RaiseState is like PutState, but a service keeps its own state if that is at least as strict. The order counts as
-// given at asOf, so that it replaces none that a peer has taken since.
+// given at asOf, so that it replaces none that a peer has taken since. For the state that the tenant has, only the time is new.
 func (b *Book) RaiseState(in *store.Batch, name string, id tenant.ID, state tenant.State, by string, asOf time.Time) {
 	now := b.Get(name, id)
 	next := b.stateOrder(now, state, by, asOf)
 	for service := range now.States {
-		if own := now.StateIn(service); own.State >= state {
+		if own := now.StateIn(service); own.State >= state || now.StateIn("").State == state {
 			own.Number = next.States[""].Number // with a lower one it would end
 			next.States[service] = own
 		}

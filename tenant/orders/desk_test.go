@@ -202,3 +202,39 @@ func TestDryRunLeavesTheList(t *testing.T) {
 		}
 	})
 }
+
+// TestRepeatedOrdersAreNew: the one that is away has ended them, but earlier.
+func TestRepeatedOrdersAreNew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{t: t}
+		w.World = storetest.New(t, 1, w.setUp)
+		a, b := w.Add("a", "", "a"), w.Add("b", "", "a")
+		must := func(_ Result, err error) {
+			t.Helper()
+			if time.Sleep(10 * time.Second); err != nil {
+				t.Fatal(err)
+			}
+		}
+		without := func(name string) Order { o := acme(); o.Without = []string{name}; return o }
+		w.Start(a)
+		w.Start(b)
+		must(Result{}, nil)
+		must(w.processOf(a).desk.Pause(t.Context(), acme()))
+		must(w.processOf(a).desk.SetState(t.Context(), acme(), State{State: tenant.ReadOnly, Message: "until noon"}))
+		w.Crash(a)
+		must(w.processOf(b).desk.Resume(t.Context(), without("a")))
+		must(w.processOf(b).desk.SetState(t.Context(), acme(), State{}))
+		w.Crash(b)
+		w.Start(a)
+		must(Result{}, nil)
+		w.processOf(a).desk.Book.RaiseState(nil, "acme", 1, tenant.ReadOnly, "import", time.Now())
+		must(w.processOf(a).desk.Pause(t.Context(), without("b")))
+		w.Start(b)
+		must(Result{}, nil)
+		for _, h := range []*storetest.Host{a, b} {
+			if o := w.processOf(h).orders(); !o.IsPaused() || o.StateIn("").Message != "until noon" {
+				t.Errorf("%+v", o.Decode())
+			}
+		}
+	})
+}
