@@ -83,7 +83,7 @@ type ListenerConfig struct {
 	// say that the client uses TLS. `trusted_proxies` then applies to that address, and not to the sender. Without this key, such a header gets 400
 	ProxyProtocol bool `key:"proxy_protocol"`
 	// clients that may use HTTP/2: `tls`: those with TLS; `always`: also those without TLS that begin with HTTP/2, such as
-	// gRPC clients; `never`: none. Members get their header names in lower case
+	// gRPC clients; `never`: none. Members get their header names in lower case, and a GET that only a later frame ends with an empty chunked body
 	HTTP2 HTTP2Mode `key:"http2" words:"tls,always,never" default:"tls"`
 	// also offer [HTTP/3](https.md#http3), on the same port with UDP; needs tls. A connection stalls if the MTU of its path falls
 	HTTP3 bool `key:"http3"`

@@ -98,7 +98,11 @@ func (s *Server) useUDPPortsLocked() {
 				return ok && h.Port() == p.Port && p.listener.Load() == nil
 			}
 			s.conns.closeIdleIf(isLeft)
-			time.AfterFunc(s.activeConfig.Load().Timeouts.Drain, func() { s.conns.closeIf(isLeft) })
+			time.AfterFunc(s.activeConfig.Load().Timeouts.Drain, func() {
+				if !s.draining.Load() { // a stop has its own time, and the port can have been in use again
+					s.conns.closeIf(isLeft)
+				}
+			})
 			continue
 		}
 		var secret [32]byte
