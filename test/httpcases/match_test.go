@@ -195,6 +195,9 @@ func (b *bench) matchRequest(r *harness.Request, m *msg) error {
 		head = strings.Replace(head, line+"\r\n", "", 1)
 	}
 	want := m.head
+	if method, _, _ := strings.Cut(want, " "); strings.Contains("GET HEAD DELETE OPTIONS TRACE", method) && (m.chunked || m.body != "" || m.bodyLen > 0) {
+		want += "Connection: close\r\n" // a member that does not read such a body must not take it for a request
+	}
 	if m.chunked {
 		head, want = withoutFields(head, "Transfer-Encoding"), withoutFields(want, "Transfer-Encoding")
 	}
