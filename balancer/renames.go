@@ -134,16 +134,17 @@ func (c change) renamings(was, is configParts, successors map[string][]string) (
 		if len(services) == 0 {
 			continue
 		}
+		heirs := heirsOf(old.Service, was, is)
 		if same := after.hosts[key]; same != nil {
 			if slices.Contains(services, same.Service) {
 				list = append(list, renaming{change: c, old: old, next: same})
 			}
-			if heirs := heirsOf(old.Service, was, is); same.clusters[0].Config.HasDomain() && (heirs == nil || slices.Contains(heirs, same.Service)) { // otherwise it can redirect to the new host
+			if same.clusters[0].Config.HasDomain() && (heirs == nil || same.Service == old.Service || slices.Contains(heirs, same.Service)) { // otherwise it can redirect to the new host
 				continue
 			}
 		}
 		for key, next := range after.hosts {
-			if slices.Contains(services, next.Service) && before.hosts[key] == nil {
+			if slices.Contains(services, next.Service) && before.hosts[key] == nil || slices.Contains(heirs, next.Service) {
 				list = append(list, renaming{change: c, old: old, next: next})
 			}
 		}

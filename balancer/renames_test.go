@@ -19,7 +19,7 @@ func TestMaintenanceOfRenamedService(t *testing.T) {
 		old.Clusters, old.Members = []ClusterConfig{cluster(t, "php", "php", "worker", "*", "php.test")}, map[string]string{"php": "a b"}
 		next.Clusters, next.Members = []ClusterConfig{cluster(t, "shop", "shop", "worker", "*", "shop.test")}, map[string]string{"shop": members}
 		if keepsHost {
-			next.Clusters = append(next.Clusters, cluster(t, "php", "notice", "worker", "*", "php.test"))
+			next.Clusters = append(next.Clusters, cluster(t, "php", "", "worker", "*", "php.test"))
 		}
 		r := newRouter(t, old)
 		r.maintenance.Store(&map[string]*Maintenance{"php": {}})
@@ -34,10 +34,10 @@ func TestMaintenanceOfRenamedService(t *testing.T) {
 
 // TestOldHostBecomesRedirect: the orders count where the servers are, and not at the redirect.
 func TestOldHostBecomesRedirect(t *testing.T) {
-	f := func(service, want string) {
+	f := func(service, want string, before ...ClusterConfig) {
 		t.Helper()
 		old, next := example(t), example(t)
-		old.Clusters, old.Members = []ClusterConfig{cluster(t, "php", "php", "worker", "*", "php.test")}, map[string]string{"php": "a"}
+		old.Clusters, old.Members = append(before, cluster(t, "php", "php", "worker", "*", "php.test")), map[string]string{"php": "a"}
 		next.Clusters, next.Members = []ClusterConfig{cluster(t, service, service, "worker", "*", "shop.test"), cluster(t, "old", "", "worker", "*", "php.test")}, map[string]string{service: "a"}
 		r := newRouter(t, old)
 		r.opts.Orders = orders.NewBook(store.New(store.Options{}))
@@ -49,5 +49,7 @@ func TestOldHostBecomesRedirect(t *testing.T) {
 		}
 	}
 	f("shop", "php is in maintenance.*t5 is suspended")
+	f("shop", "php is in maintenance.*t5 is suspended", cluster(t, "shop", "", "worker", "*", "shop.test"))
+	f("shop", "php is in maintenance.*t5 is suspended", cluster(t, "soon", "soon", "worker", "*", "shop.test"))
 	f("php", `^\[\]$`)
 }

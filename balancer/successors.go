@@ -9,7 +9,7 @@ import (
 
 // Successors returns the services of old whose orders next can end, each with the services that must then do the same for a tenant:
 //   - A service is gone, and another one has one of its host patterns, or a new one has one of its domains.
-//   - It is gone or has left its servers, and a new one has them.
+//   - It is gone or has left its servers, and another one has got them.
 //   - Its name stays, and another service has one of its patterns, on its servers or because it has kept none.
 //   - Another service on its servers has a new pattern, which takes some of its requests, or a wider one in place of one that is gone.
 //   - It has followed the orders of a service that is gone, because they shared members. It is then its own successor.
@@ -69,14 +69,14 @@ func Successors(old, next *Config) map[string][]string {
 	return all
 }
 
-// heirsOf returns the new services with the members of one that no longer has any of these.
+// heirsOf returns the services that have got the members of one that no longer has any of these.
 func heirsOf(service string, before, after configParts) (heirs []string) {
 	was, now := before.services[service], after.services[service]
 	if was == nil || len(was.members) == 0 || now != nil && was.sharesServers(now) {
 		return nil
 	}
 	for name, other := range after.services {
-		if before.services[name] == nil && overlap(was.members, other.members) {
+		if earlier := before.services[name]; overlap(was.members, other.members) && (earlier == nil || !was.sharesServers(earlier)) {
 			heirs = append(heirs, name)
 		}
 	}
