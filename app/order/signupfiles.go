@@ -380,7 +380,8 @@ func (c *Call) isOnlyInOldFile(name string, id int64) bool {
 	return c.DirectoryConfig().TenantsFile != "" && c.Book.DeletedAt([]byte(name), tenant.KeyOf(name, id)) != 0 && c.Router.Table().Tenants().WhoHas(name).ID == 0
 }
 
-// isRepeated reports whether a tenant has this restriction already. A peer that is away can have ended it.
+// isRepeated reports whether a tenant is suspended already. A peer that is away can have ended that. To repeat a milder state
+// could end a stricter one there.
 func (e *Env) isRepeated(s *tenant.State, t *stored.Tenant) bool {
-	return s != nil && *s != tenant.Active && *s == e.Book.Of([]byte(t.Name), t.ID).StateIn("").State
+	return s != nil && *s == tenant.Suspended && *s == e.Book.Of([]byte(t.Name), t.ID).StateIn("").State
 }

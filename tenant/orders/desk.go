@@ -148,8 +148,8 @@ func (d *Desk) Pause(ctx context.Context, o Order) (Result, error) {
 	}
 	if err = cmp.Or(err, o.checkStillMeant(ctx)); err == nil {
 		err = d.Book.change(&o, true, func(now *Record) (next *Record, err error) {
-			if p, err = now.pauseFor(p, d.Book.nextNumber(now)); p == now.Pause && p.To == "" && len(first.Skipped) > 0 {
-				p.Number = d.Book.nextNumber(now) // one that is not asked can have ended it
+			if p, err = now.pauseFor(p, d.Book.nextNumber(now)); p == now.Pause && p.To+p.Service == "" && len(first.Skipped) > 0 {
+				p.Number = d.Book.nextNumber(now) // one that is not asked can have ended it; for one service, it can also have widened it
 			}
 			if err != nil || o.DryRun || p == now.Pause {
 				return nil, err
@@ -281,9 +281,9 @@ func (d *Desk) awaitQuiet(ctx context.Context, o *Order, p Pause) (r round, err 
 	}
 }
 
-// is reports whether p is the same pause as other, and nobody has begun to end it.
+// is reports whether p is the same pause as other, and nobody has begun to end it. A repeat can have given it a new number.
 func (p Pause) is(other Pause) bool {
-	return p.Number == other.Number && p.ID == other.ID && p.Phase <= Quiet
+	return (p.Number == other.Number || p.To+other.To == "") && p.ID == other.ID && p.Phase <= Quiet
 }
 
 func (d *Desk) advance(o *Order, p Pause, to Phase) error {
@@ -291,7 +291,7 @@ func (d *Desk) advance(o *Order, p Pause, to Phase) error {
 		if !now.Pause.is(p) {
 			return nil, errors.New("another order has ended or replaced this pause")
 		}
-		if p.Phase = to; now.Pause.Phase >= to {
+		if p.Number, p.Phase = now.Pause.Number, to; now.Pause.Phase >= to {
 			return nil, nil
 		}
 		return &Record{Pause: p}, nil
