@@ -30,7 +30,11 @@ same IDs, and its deleted names end the tokens of tenants with these names.
 
 An export has no revoked keys, so a new store takes them again from an older
 file. An import counts also where it changes nothing: it undoes the earlier
-changes of a peer that is away. Repeat an interrupted one only at the same load
+changes of a peer that is away; of equal states, only a suspension does so.
+It also brings back a tenant of whose deletion this load balancer has not heard.
+After the switch to the store, make a new backup: an older configuration serves
+the old file with its IDs, also beside a peer that knows better.
+Repeat an interrupted one only at the same load
 balancer, once that runs again; elsewhere it can make each tenant twice.`,
 		Example: "  jetway tenants import more.csv\n  jetway tenants import --store tenants.csv"}
 	c.Flags().Bool("store", false, "into the store, before the configuration changes to it")

@@ -126,6 +126,17 @@ func TestTrustedClients(t *testing.T) {
 }
 
 // TestWhatYAMLDrops: such files stay valid, but do not mean what they seem to.
+func TestYAMLOfTenants(t *testing.T) {
+	f, err := new(Tenants).LoadFile(write(t, t.TempDir(), "t.yaml", `[{name: a, id: 1, active: ! true}]`), nil)
+	if err != nil || !strings.Contains(fmt.Sprint(f.Warnings), `YAML drops this "!"`) {
+		t.Fatalf("%+v, %v", f, err)
+	}
+	before, _ := tenant.NewList([]tenant.Entry{{Name: "a", ID: 1, Inactive: true}}, nil)
+	if name := before.CutTenant(f.List); name != "" {
+		t.Errorf("%s can be cut off, although its list has ended", name)
+	}
+}
+
 func TestWhatYAMLDrops(t *testing.T) {
 	for key, want := range map[string]string{
 		`allow_from: ! 10.0.0.0/8`:                                   `:2:15: YAML drops this "!"`,

@@ -110,7 +110,7 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 	}
 	list.SetRemoved(f.Removed)
 	// UTF-16 has a zero byte beside each line end.
-	if end := strings.TrimRight(saved, "\x00"); len(f.Entries) > 0 && !strings.HasSuffix(end, "\n") && !strings.HasSuffix(end, "\r") {
+	if end := strings.TrimRight(saved, "\x00"); len(f.Entries) > 0 && !strings.HasSuffix(end, "\n") && !strings.HasSuffix(end, "\r") && (IsTable(path) || !isWholeList(end)) {
 		f.Gaps.Unended = strings.ToLower(strings.Clone(f.Entries[len(f.Entries)-1].Name))
 	}
 	list.SetGaps(f.Gaps)
@@ -249,7 +249,7 @@ func indexOfTenant(list []tenant.Entry, name string) int {
 
 func parseTenantsYAML(path string, data []byte, columns *tenant.Columns) (*tenant.File, error) {
 	d := newDecoder(path, variablesOf(path))
-	root, problems, _ := parseTree(path, data, "a list of tenants, each with name and id")
+	root, problems, warnings := parseTree(path, data, "a list of tenants, each with name and id")
 	d.problems = problems
 	if root == nil {
 		return nil, d.problems
@@ -282,10 +282,18 @@ func parseTenantsYAML(path string, data []byte, columns *tenant.Columns) (*tenan
 	if len(d.problems) > 0 {
 		return nil, d.problems.sortAndCompact()
 	}
+	for _, w := range warnings {
+		f.Warnings = append(f.Warnings, &sheet.LineError{Line: w.Line, Err: problem.New(w.Message, w.Expected)})
+	}
 	f.Entries = file.Tenants
 	for i, n := range root.Content {
 		f.Entries[i].Domain, f.Entries[i].State, f.Entries[i].Settings = places[i].Domain, places[i].State, places[i].Settings
 		f.Lines = append(f.Lines, int32(n.Line))
 	}
 	return f, nil
+}
+
+// isWholeList reports whether a text is in brackets, as JSON is. Without its end, YAML would refuse it.
+func isWholeList(text string) bool {
+	return strings.HasPrefix(text, "[") && strings.HasSuffix(text, "]")
 }

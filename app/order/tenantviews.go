@@ -201,7 +201,8 @@ A client of the API that closes its sending side ends the wait, and gets 409.`,
 			Short: "End the pause of a tenant",
 			Long: `Ends a pause. All load balancers load changed files, look the tenant up again, and
 route the held requests anew. It fails if one cannot, or if they would send them
-to different domains.
+to different domains. A pause of which this load balancer has not heard stays, also
+if it is the earlier order, because somebody may be copying the data.
 
 It also cancels a cutover whose command was killed. Then every load balancer must
 answer, because one of them could have finished it. With --without, the cancel

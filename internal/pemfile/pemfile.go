@@ -135,7 +135,7 @@ func (c certificate) renews(other certificate) bool {
 		return false
 	}
 	isSelfSigned := func(c *x509.Certificate) bool { return bytes.Equal(c.RawIssuer, c.RawSubject) }
-	if !a.IsCA && isSelfSigned(b) && bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) && !isSelfSigned(a) {
+	if (!a.IsCA || a.DNSNames != nil) && isSelfSigned(b) && bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) && !isSelfSigned(a) {
 		return now.Before(a.NotAfter) // keytool makes such a one with each key
 	}
 	isSameWay := bytes.Equal(a.RawIssuer, b.RawIssuer)

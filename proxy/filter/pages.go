@@ -25,7 +25,7 @@ type Pages struct {
 	File string `key:"file" is:"file" check:"page"`
 	// `REASON: file`, `503: file` or `5xx: file`; the first of these three that fits counts
 	For []PageFile `key:"for" is:"pages"`
-	// responses of members with these statuses get a page too, such as 502-504; its reason is `member_error`; with `tenants.amounts`, it waits for the end of a chunked body, and breaks with that.
+	// responses of members with these statuses get a page too, such as 502-504; its reason is `member_error`, which the access log does not have; with `tenants.amounts`, it waits for the end of a chunked body, and breaks with that.
 	// Such a page has no `Content-Security-Policy`, not even that of `response_headers`
 	MemberErrors []balancer.StatusRange `key:"member_errors,optional" is:"status codes"`
 
