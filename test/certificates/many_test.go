@@ -87,7 +87,7 @@ func TestManyHosts(t *testing.T) {
 	}
 	harness.EventuallyNil(t, "the peer has all certificates", func() error {
 		if n := strings.Count(command(t, jPeer, "certificates"), " valid "); n < 100_000 {
-			return fmt.Errorf("it has %d", n)
+			return fmt.Errorf("it has %d, and the first one %d", n, strings.Count(command(t, jMany, "certificates"), " valid "))
 		}
 		return nil
 	})
