@@ -264,7 +264,7 @@ func TestRemovedHost(t *testing.T) {
 	}
 	commit()
 	m.store.update("gone.de", func(r *record) { r.OnDemand, r.Issued = true, issue(t, "gone.de", 90) })
-	m.isStillNeeded(m.store.get("gone.de"))
+	m.isStillNeeded(t.Context(), m.store.get("gone.de"))
 	if list := m.List(); len(list) != 1 || list[0].State != Removed || list[0].RenewAt != nil || list[0].RetryAt != nil {
 		t.Errorf("%+v", list)
 	}

@@ -62,7 +62,7 @@ func (m *Manager) AwaitPeers(ctx context.Context) error {
 
 // attempt tries to get a certificate, and notes why it failed.
 func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
-	if r := m.store.get(host); r.OnDemand && !s.hosts[host] && !m.isStillNeeded(r) {
+	if r := m.store.get(host); r.OnDemand && !s.hosts[host] && !m.isStillNeeded(ctx, r) {
 		return
 	} else if r.Refusals.IsStopped && !s.hosts[host] { // it is here only to notice the removal of the host
 		m.store.update(host, func(r *record) { r.RetryAt = time.Now().Add(retryPauseMax).UTC() })
@@ -194,7 +194,7 @@ func (m *Manager) endDistrustedOrder(ctx context.Context, s *settings, before *r
 
 // isStillNeeded reports whether to order a certificate for a host of a tenant. It forgets hosts
 // that have left the tenant directory.
-func (m *Manager) isStillNeeded(r record) bool {
+func (m *Manager) isStillNeeded(ctx context.Context, r record) bool {
 	if strings.HasPrefix(r.Host, "*") { // the directory does not have it
 		if r.Issued != nil || r.Failures < wildcardFailuresMax {
 			return true
@@ -212,8 +212,10 @@ func (m *Manager) isStillNeeded(r record) bool {
 		}
 		return true
 	case !known: // the next attempt comes soon
-	case r.Issued == nil:
-		m.store.remove(r.Host)
+	case r.Issued == nil: // one that still copies the records can be the leader, and lack only the certificate
+		if m.AwaitPeers(ctx) == nil && m.store.get(r.Host).Issued == nil {
+			m.store.remove(r.Host)
+		}
 	default: // the certificate expires, unless the host comes back
 		m.store.update(r.Host, func(r *record) { r.RetryAt, r.RetryFrom, r.IsRemoved = time.Now().Add(adviceEvery).UTC(), "", true })
 	}

@@ -2,6 +2,7 @@ package certificate
 
 import (
 	"cmp"
+	"context"
 	cryptorand "crypto/rand"
 	"crypto/x509"
 	"encoding/base64"
@@ -14,6 +15,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -21,6 +23,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"jetway/tenant"
 	"jetway/test/harness"
 )
 
@@ -353,4 +356,25 @@ func TestUselessCertificate(t *testing.T) {
 	f(0, time.Hour, "-----BEGIN CERTIFICATE-----\nAAAA\n", "is damaged", true)
 	f(0, time.Hour, "AAAA\n-----END CERTIFICATE-----\n", "is damaged", true)
 	f(0, time.Hour, "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "is no certificate", true)
+}
+
+// slowPeers send their records only when somebody waits for them.
+type slowPeers struct{ send func() }
+
+func (slowPeers) Leader() bool                    { return true }
+func (slowPeers) IsolatedSince() time.Time        { return time.Time{} }
+func (p slowPeers) Exchange(context.Context) bool { p.send(); return true }
+
+// TestHalfCopiedHostStays: its certificate is on its way, and its tenant can be too.
+func TestHalfCopiedHostStays(t *testing.T) {
+	var m *Manager
+	peers := slowPeers{func() { m.store.update("a.de", func(r *record) { r.Issued = issue(t, "a.de", 90) }) }}
+	m = newManager(memoryDisk{}, peers, func(string, netip.Addr) (string, tenant.Who, bool) { return "", tenant.Who{}, true })
+	for _, host := range []string{"a.de", "b.de"} {
+		m.store.update(host, func(r *record) { r.OnDemand = true })
+		m.isStillNeeded(t.Context(), m.store.get(host))
+	}
+	if !m.store.get("a.de").OnDemand || m.store.has("b.de") {
+		t.Errorf("%+v, %+v", m.store.get("a.de"), m.store.get("b.de"))
+	}
 }
