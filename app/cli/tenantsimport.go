@@ -34,7 +34,7 @@ changes of a peer that is away; of equal states, only a suspension does so.
 It also brings back a tenant of whose deletion this load balancer has not heard.
 After the switch to the store, make a new backup: an older configuration serves
 the old file with its IDs, also beside a peer that knows better.
-Repeat an interrupted one only at the same load
+Repeat an interrupted import only at the same load
 balancer, once that runs again; elsewhere it can make each tenant twice.`,
 		Example: "  jetway tenants import more.csv\n  jetway tenants import --store tenants.csv"}
 	c.Flags().Bool("store", false, "into the store, before the configuration changes to it")

@@ -364,7 +364,11 @@ func (d *decoder) text(k *key, n *yaml.Node) (text string, expanded, ok bool) {
 		if n.Style == yaml.DoubleQuotedStyle && strings.ContainsAny(n.Value, "\a\b\f\v") {
 			expected += ", in single quotes if it has a backslash"
 		}
-		d.problem(n, fmt.Sprintf("the value of %s is too long or not one line of text%s", quote(k.name), map[bool]string{true: ` (a block needs ">-")`}[n.Style&(yaml.FoldedStyle|yaml.LiteralStyle) != 0]), expected)
+		what := fmt.Sprintf("the value of %s is too long or not one line of text", quote(k.name))
+		if n.Style&(yaml.FoldedStyle|yaml.LiteralStyle) != 0 {
+			what += ` (a block needs ">-")`
+		}
+		d.problem(n, what, expected)
 		return "", false, false
 	}
 	return text, expanded, true

@@ -23,7 +23,7 @@ func TestReadersBesideWriters(t *testing.T) {
 	for w := range 2 {
 		writers.Go(func() {
 			r := rand.New(rand.NewPCG(1, uint64(w)))
-			for i := range rounds {
+			for i := 0; i < rounds || found.Load() == 0 && i < 1000*rounds; i++ { // the readers may not have run yet
 				n, now := r.IntN(keys), start.Add(time.Duration(i)*time.Millisecond)
 				switch r.IntN(8) {
 				case 0:
