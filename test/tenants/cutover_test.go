@@ -272,9 +272,10 @@ func TestPause(t *testing.T) {
 	c.awaitOrders(1, `"count": 0`)
 	c.expect(c.send(0, "GET", "/t/acme/"), 200, "a")
 
-	// A cutover replaces a move, and a later move counts again.
+	// A forced cutover replaces a move, and a later move counts again.
 	c.run(0, 0, "moves from a to b", "move", "acme", "--to", "b")
-	c.run(0, 0, "has moved from b to a", cutoverArgs("a", "true")...)
+	c.run(0, 1, "both a and b can have data", cutoverArgs("a", "true")...)
+	c.run(0, 0, "has moved from b to a", slices.Insert(cutoverArgs("a", "true"), 1, "--force")...)
 	c.expect(c.send(1, "GET", "/t/acme/"), 200, "a")
 	c.run(1, 0, "moves from a to b", "move", "acme", "--to", "b")
 	harness.Eventually(t, "the move counts", func() bool { return c.send(0, "GET", "/t/acme/").body == "b" })
