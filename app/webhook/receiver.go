@@ -34,7 +34,8 @@ type Config struct {
 	Types []string `key:"types" words:"quota.reached,usage.recorded,tenant.limited,tenant.flooding,tenant.suffering,tenant.conflict,host.changed,release.ended,cutover.ended"`
 	// PEM; empty: the system's CAs
 	CAFile string `key:"ca_file" is:"file" check:"certificates"`
-	// for one response
+	// for one response. Up to 16 events are under way, and fewer after timeouts. `Retry-After` counts for up to an hour, and
+	// ends with a restart or a change of the receivers. 410 is an error like others, and switches nothing off
 	Timeout time.Duration `key:"timeout" default:"15s" min:"1ms" max:"1m"`
 }
 
@@ -123,6 +124,7 @@ func sign(keys [][]byte, id, timestamp, body string) string {
 type outcome struct {
 	failure       string
 	isUnavailable bool // the failure says nothing about the event
+	isLate        bool // no response came in time
 	retryAfter    time.Duration
 }
 
@@ -137,7 +139,7 @@ func (r *receiver) post(ctx context.Context, eventType, id, body string) outcome
 		resp, err = r.client.Do(req)
 	}
 	if withURL, ok := errors.AsType[*url.Error](err); ok && withURL.Timeout() {
-		return outcome{failure: fmt.Sprint("no response within ", r.Timeout), isUnavailable: true}
+		return outcome{failure: fmt.Sprint("no response within ", r.Timeout), isUnavailable: true, isLate: true}
 	} else if ok {
 		err = withURL.Err
 	}

@@ -40,7 +40,7 @@ func (q *Queue) startDelivering(s *setup) (stop func()) {
 	var work sync.WaitGroup
 	var senders []*sender
 	for _, r := range s.receivers {
-		sender := &sender{receiver: r, queue: q, added: make(chan []delivery), results: make(chan result), delivered: map[string]uint32{}}
+		sender := &sender{receiver: r, queue: q, added: make(chan []delivery), results: make(chan result), parallel: parallelMax, delivered: map[string]uint32{}}
 		senders = append(senders, sender)
 		work.Go(func() { sender.run(ctx) })
 	}
@@ -126,6 +126,7 @@ type sender struct {
 	fresh     [2][]delivery // not tried yet; usage is in the second, so that a warning never waits for it
 	retries   byTime
 	running   int
+	parallel  float64   // limit of running; a receiver with few workers still works on what has timed out, and would never catch up
 	failures  int       // in a row
 	notBefore time.Time // of the next attempt
 	slowedAt  time.Time // when the last pause of paceUnavailable began
@@ -174,7 +175,7 @@ func (s *sender) run(ctx context.Context) {
 
 // beginAttempts begins all that are due, and returns how long it takes until the next is.
 func (s *sender) beginAttempts(ctx context.Context) (wait time.Duration) {
-	for s.running < parallelMax {
+	for s.running < int(s.parallel) {
 		if wait := time.Until(s.notBefore); wait > 0 {
 			return wait
 		}
@@ -213,7 +214,9 @@ func (s *sender) finish(r result) {
 		return
 	}
 	s.queue.noteAttempt(s.receiver, &r)
-	s.failures++
+	if s.failures++; r.isLate {
+		s.parallel = max(s.parallel/2, 1)
+	}
 	r.backoff = cmp.Or(r.backoff, &loop.Backoff{First: retryFirst})
 	if r.backoff.Max = retryMaxRefused; r.isUnavailable {
 		r.backoff.Max = retryMaxUnavailable
@@ -231,6 +234,7 @@ func (s *sender) finish(r result) {
 
 func (s *sender) succeed(r result) {
 	s.queue.noteAttempt(s.receiver, &r)
+	s.parallel = min(s.parallel+1/s.parallel, parallelMax)
 	if s.failures = 0; r.isUsage {
 		s.delivered[r.key] |= 1 << r.index
 	} else {

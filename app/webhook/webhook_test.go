@@ -88,9 +88,9 @@ func (n *network) delivered(host string) []attempt {
 // process is a Queue with its store.
 type process struct {
 	*Queue
-	network *network
-	leads   atomic.Bool
-	stop    func()
+	transport http.RoundTripper
+	leads     atomic.Bool
+	stop      func()
 }
 
 func to(host string, types ...string) Config {
@@ -99,7 +99,7 @@ func to(host string, types ...string) Config {
 
 // begin starts a process that leads. Without dir, it saves nothing.
 func begin(t *testing.T, n *network, dir string, list ...Config) *process {
-	p, records, folder := &process{network: n}, store.New(store.Options{}), &store.Folder{Path: dir}
+	p, records, folder := &process{transport: n}, store.New(store.Options{}), &store.Folder{Path: dir}
 	p.leads.Store(true)
 	p.Queue = New(Options{Store: records, Installation: "default", Node: "lb1", Leads: p.leads.Load, Log: zerolog.Nop()})
 	p.reload(t, list...)
@@ -123,7 +123,7 @@ func (p *process) reload(t *testing.T, list ...Config) {
 		t.Fatal(err)
 	}
 	for _, r := range next.receivers {
-		r.client.Transport = p.network
+		r.client.Transport = p.transport
 	}
 	p.configure(next)
 }
@@ -350,6 +350,43 @@ func TestDeadReceiver(t *testing.T) {
 		equal(t, "delivered", len(n.delivered("a")), 1000)
 		equal(t, "warnings", len(p.Warnings()), 0)
 	})
+}
+
+// oneWorker is a receiver that does one attempt after the other, also those that the sender has given up.
+type oneWorker struct {
+	network
+	each   time.Duration
+	freeAt time.Time
+}
+
+func (w *oneWorker) RoundTrip(r *http.Request) (*http.Response, error) {
+	w.mu.Lock()
+	w.freeAt = time.Now().Add(max(time.Until(w.freeAt), 0) + w.each)
+	done := time.After(time.Until(w.freeAt))
+	w.mu.Unlock()
+	select {
+	case <-done:
+		return w.network.RoundTrip(r)
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
+	}
+}
+
+func TestReceiverWithOneWorker(t *testing.T) {
+	for _, each := range []time.Duration{1500 * time.Millisecond, 4 * time.Second, 7 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			const events = 60
+			w := &oneWorker{each: each}
+			p := begin(t, &w.network, "")
+			p.transport = w
+			p.reload(t, to("a"))
+			for i := range events {
+				p.Announce(fact(i))
+			}
+			wait(3 * events * each)
+			equal(t, fmt.Sprint("delivered, with ", each, " for each"), len(w.delivered("a")), events)
+		})
+	}
 }
 
 func TestEventsExpire(t *testing.T) {
