@@ -53,3 +53,23 @@ func TestOldHostBecomesRedirect(t *testing.T) {
 	f("shop", "php is in maintenance.*t5 is suspended", cluster(t, "soon", "soon", "worker", "*", "shop.test"))
 	f("php", `^\[\]$`)
 }
+
+// TestRenameWithMembersThatJoin: the file lists none, so only the domain tells where they have gone.
+func TestRenameWithMembersThatJoin(t *testing.T) {
+	f := func(domain string, isLost bool) {
+		t.Helper()
+		in := func(service, domain, host string) ClusterConfig {
+			return cluster(t, service, domain, "worker", "*", host)
+		}
+		old, next := example(t), example(t)
+		old.Clusters = []ClusterConfig{in("php", "d", "php.test")}
+		next.Clusters = []ClusterConfig{in("php", "", "php.test"), in("shop", domain, "shop.test")}
+		r := newRouter(t, old)
+		r.maintenance.Store(&map[string]*Maintenance{"php": {}})
+		if lost, err := r.OrdersLostBy(next); err != nil || (len(lost) > 0) != isLost {
+			t.Errorf("with the domain %s: %q, %v", domain, lost, err)
+		}
+	}
+	f("d", true)
+	f("e", false)
+}

@@ -69,14 +69,14 @@ func Successors(old, next *Config) map[string][]string {
 	return all
 }
 
-// heirsOf returns the services that have got the members of one that no longer has any of these.
+// heirsOf returns the services that have got the pools or members of one that no longer has any of these.
 func heirsOf(service string, before, after configParts) (heirs []string) {
 	was, now := before.services[service], after.services[service]
-	if was == nil || len(was.members) == 0 || now != nil && was.sharesServers(now) {
+	if was == nil || now != nil && was.sharesServers(now) {
 		return nil
 	}
 	for name, other := range after.services {
-		if earlier := before.services[name]; overlap(was.members, other.members) && (earlier == nil || !was.sharesServers(earlier)) {
+		if earlier := before.services[name]; was.sharesServers(other) && (earlier == nil || !was.sharesServers(earlier)) {
 			heirs = append(heirs, name)
 		}
 	}
