@@ -30,7 +30,8 @@ same IDs, and its deleted names end the tokens of tenants with these names.
 
 An export has no revoked keys, so a new store takes them again from an older
 file. An import counts also where it changes nothing: it undoes the earlier
-changes of a peer that is away; of equal states, only a suspension does so.
+changes of a peer that is away; of equal states, only a suspension does so,
+and it confirms the other states that the tenant has here in single services.
 It also brings back a tenant of whose deletion this load balancer has not heard.
 After the switch to the store, make a new backup: an older configuration serves
 the old file with its IDs, also beside a peer that knows better.

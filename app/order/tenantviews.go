@@ -190,7 +190,8 @@ show the state for all services, even if each service has its own.`,
 			Short: "Hold the requests of a tenant",
 			Long: `Holds the new requests of a tenant, and lets the running ones end. It succeeds
 only when every load balancer, at every site, has none in flight. If one is
-silent, it fails.
+silent, it fails. With --without, it replaces a pause or a resume that only the
+absent ones know, also a pause in more services.
 
 The pause lasts until "jetway tenants resume", also across restarts. Requests that
 wait longer than tenants.pause.time get 503.

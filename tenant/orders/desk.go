@@ -148,8 +148,8 @@ func (d *Desk) Pause(ctx context.Context, o Order) (Result, error) {
 	}
 	if err = cmp.Or(err, o.checkStillMeant(ctx)); err == nil {
 		err = d.Book.change(&o, true, func(now *Record) (next *Record, err error) {
-			if p, err = now.pauseFor(p, d.Book.nextNumber(now)); p == now.Pause && p.To+p.Service == "" && len(first.Skipped) > 0 {
-				p.Number = d.Book.nextNumber(now) // one that is not asked can have ended it; for one service, it can also have widened it
+			if p, err = now.pauseFor(p, d.Book.nextNumber(now)); p == now.Pause && p.To == "" && len(first.Skipped) > 0 {
+				p.Number = d.Book.nextNumber(now) // one that is not asked can have ended it
 			}
 			if err != nil || o.DryRun || p == now.Pause {
 				return nil, err

@@ -205,6 +205,11 @@ func TestDryRunLeavesTheList(t *testing.T) {
 
 // TestRepeatedOrdersAreNew: the one that is away has ended them, but earlier.
 func TestRepeatedOrdersAreNew(t *testing.T) {
+	repeatOrders(t, "")
+	repeatOrders(t, "app")
+}
+
+func repeatOrders(t *testing.T, pausedIn string) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t}
 		w.World = storetest.New(t, 1, w.setUp)
@@ -216,10 +221,11 @@ func TestRepeatedOrdersAreNew(t *testing.T) {
 			}
 		}
 		without := func(name string) Order { o := acme(); o.Without = []string{name}; return o }
+		pause := func(o Order) { o.Service = pausedIn; must(w.processOf(a).desk.Pause(t.Context(), o)) }
 		w.Start(a)
 		w.Start(b)
 		must(Result{}, nil)
-		must(w.processOf(a).desk.Pause(t.Context(), acme()))
+		pause(acme())
 		must(w.processOf(a).desk.SetState(t.Context(), acme(), State{State: tenant.ReadOnly, Message: "until noon"}))
 		w.Crash(a)
 		must(w.processOf(b).desk.Resume(t.Context(), without("a")))
@@ -228,7 +234,7 @@ func TestRepeatedOrdersAreNew(t *testing.T) {
 		w.Start(a)
 		must(Result{}, nil)
 		w.processOf(a).desk.Book.RaiseState(nil, "acme", 1, tenant.ReadOnly, "import", time.Now())
-		must(w.processOf(a).desk.Pause(t.Context(), without("b")))
+		pause(without("b"))
 		w.Start(b)
 		must(Result{}, nil)
 		for _, h := range []*storetest.Host{a, b} {
