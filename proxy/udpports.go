@@ -25,7 +25,10 @@ type udpPort struct {
 	admitting sync.Mutex               // held while a connection is added
 	listener  atomic.Pointer[listener] // nil: it accepts no connections
 	conns     atomic.Int64
-	isKept    bool // by the service manager; Server.mu guards it
+
+	// Server.mu guards these.
+	isKept  bool        // by the service manager
+	cutting *time.Timer // ends the clients that have stayed; nil: it never had to
 }
 
 const (
@@ -91,15 +94,17 @@ func (s *Server) useUDPPortsLocked() {
 		if p.listener.Load() == l {
 			continue
 		}
-		p.serveFor(l)
+		if p.serveFor(l); p.cutting != nil {
+			p.cutting.Stop()
+		}
 		if l == nil {
 			isLeft := func(c *clientConn) bool {
 				h, ok := c.socket.(*http3.Conn)
 				return ok && h.Port() == p.Port && p.listener.Load() == nil
 			}
 			s.conns.closeIdleIf(isLeft)
-			time.AfterFunc(s.activeConfig.Load().Timeouts.Drain, func() {
-				if !s.draining.Load() { // a stop has its own time, and the port can have been in use again
+			p.cutting = time.AfterFunc(s.activeConfig.Load().Timeouts.Drain, func() {
+				if !s.draining.Load() { // a stop has its own time
 					s.conns.closeIf(isLeft)
 				}
 			})
