@@ -110,7 +110,7 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 	}
 	list.SetRemoved(f.Removed)
 	// UTF-16 has a zero byte beside each line end.
-	if end := strings.TrimRight(saved, "\x00"); len(f.Entries) > 0 && !strings.HasSuffix(end, "\n") && !strings.HasSuffix(end, "\r") && (IsTable(path) || !isWholeList(end)) {
+	if end := strings.TrimRight(saved, "\x00"); len(f.Entries) > 0 && !strings.HasSuffix(end, "\n") && !strings.HasSuffix(end, "\r") && (IsTable(path) || !isWholeList(saved)) {
 		f.Gaps.Unended = strings.ToLower(strings.Clone(f.Entries[len(f.Entries)-1].Name))
 	}
 	list.SetGaps(f.Gaps)
@@ -294,6 +294,8 @@ func parseTenantsYAML(path string, data []byte, columns *tenant.Columns) (*tenan
 }
 
 // isWholeList reports whether a text is in brackets, as JSON is. Without its end, YAML would refuse it.
-func isWholeList(text string) bool {
-	return strings.HasPrefix(text, "[") && strings.HasSuffix(text, "]")
+func isWholeList(saved string) bool {
+	content, _, _ := text.Decode(saved) // it has been parsed
+	content = strings.TrimSpace(content)
+	return strings.HasPrefix(content, "[") && strings.HasSuffix(content, "]")
 }
