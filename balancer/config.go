@@ -155,7 +155,8 @@ type MemberTLS struct {
 	CASum      string // hash of the content of all files, so that new ones get new connections
 	ServerName string `key:"server_name" is:"host"` // expected name in the certificate; empty: the member's host. Jetway does not correct redirects to this name
 	Insecure   bool   `key:"insecure"`              // do not verify certificates
-	// PEM, the certificate that Jetway shows to members, but not if they ask for it by renegotiation, as IIS can; a new file counts at once; empty: none
+	// PEM, the certificate that Jetway shows to members, but not if they ask for it by renegotiation, as IIS can; a new file counts at once; empty: none.
+	// nginx refuses a certificate with a 400, which only `health.type: http` sees
 	CertFile string `key:"cert_file" is:"file"`
 	// PEM private key of this certificate
 	KeyFile string `key:"key_file" is:"file" check:"any"`

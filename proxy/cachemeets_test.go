@@ -384,6 +384,15 @@ func TestEchoOfForwardedAddress(t *testing.T) {
 	s.want("GET /"+bob, hit)
 }
 
+func TestRequestIDOfProxyInPlaceholder(t *testing.T) {
+	t.Parallel()
+	for proxies, want := range map[string]string{"127.0.0.1": "<mine>", "10.0.0.1": "<>"} {
+		s := start(t, plan{balancer: "trusted_proxies: [" + proxies + "],", services: `app: {hosts: [app.test], request_headers: {X-First: "<{header_X_Request_Id}>"}, domains: {web: {}}}`,
+			app: func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header.Get("X-First")) }})
+		s.want("GET /\nX-Request-Id: mine", want)
+	}
+}
+
 // TestChosenRequestIDRemovesNoHeader: many proxies pass on the X-Request-Id of their client, and it can be a part of any header.
 func TestChosenRequestIDRemovesNoHeader(t *testing.T) {
 	t.Parallel()

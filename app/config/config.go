@@ -357,6 +357,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	d.checkHostAccess(c, clusters)
 	d.checkSideDoors(c, clusters)
 	d.checkLogins(c, clusters)
+	d.warnOfHeadersOfCORS(clusters)
 	clusters = slices.DeleteFunc(clusters, func(c clusterAt) bool { return !c.HasDomain() })
 	d.requireSharedCookieKey(c, clusters)
 	d.checkMemberPorts(c, clusters)

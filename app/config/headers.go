@@ -134,6 +134,18 @@ func (l *headerList) change(name, value *yaml.Node, add bool) {
 	l.put(h, isSame)
 }
 
+// warnOfHeadersOfCORS warns of response headers that cors replaces.
+func (d *decoder) warnOfHeadersOfCORS(clusters []clusterAt) {
+	for i := range clusters {
+		s := &clusters[i].settings
+		for _, h := range s.ResponseHeaders {
+			if s.CORS != nil && !s.CORS.AllowCredentials && h.Value == "true" && strings.EqualFold(h.Name, "Access-Control-Allow-Credentials") {
+				d.warn(clusters[i].at, "cors removes the header "+quote(h.Name)+" that response_headers sets", "allow_credentials: true in cors")
+			}
+		}
+	}
+}
+
 // foreignPlaceholderIn returns a placeholder as nginx, HAProxy or Caddy write it; empty: text has none.
 func foreignPlaceholderIn(text string) string {
 	return regexp.MustCompile(`\$(remote_addr|remote_user|proxy_add_x_forwarded_for|host|scheme|server_name|server_port|request_uri|request_id|http_[a-z_]+)\b` +

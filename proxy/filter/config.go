@@ -24,7 +24,7 @@ type Config struct {
 	Rules Rules `key:"rules,optional" per:"host"`
 	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins. A preflight has no values of
 	// headers, so it gets the first rule with their names. A rule with `methods` or `headers` needs its own `cors` if a wider rule has another. A request
-	// that Jetway cannot read, such as one that gets 431, has no such headers
+	// that Jetway cannot read, such as one that gets 431, has no such headers, nor has the 404 for one that no service takes
 	CORS *CORS `key:"cors" short:"allow_origins"`
 	// required: 401 without a [credential](credentials.md) of `identify`; ignored: Jetway checks none
 	Credential Credential  `key:"credential,optional" words:"optional,required,ignored" missing:"optional"`
@@ -52,7 +52,7 @@ type Config struct {
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also
 	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,
-	// `{host}`, `{scheme}`, `{request_id}` and [more](routing.md#headers)
+	// `{host}`, `{scheme}`, `{request_id}` and [more](routing.md#headers). An empty result removes the header; `{header_x_request_id}` is empty unless a trusted proxy sends it
 	RequestHeaders RequestHeaders `key:"request_headers,optional" is:"header changes"`
 	// Jetway responds with a [redirect](routing.md#redirects); a single value is the `url`.
 	// It drops a `?` that nothing follows

@@ -171,7 +171,9 @@ func placeholder(name string) part {
 		return func(b []byte, x *Exchange) []byte { return append(b, x.Request.RawHost...) }
 	}
 	if name, ok := strings.CutPrefix(name, "header_"); ok && name != "" {
-		name = strings.ReplaceAll(name, "_", "-")
+		if name = strings.ReplaceAll(name, "_", "-"); strings.EqualFold(name, "x-request-id") { // only a trusted proxy gives one
+			return func(b []byte, x *Exchange) []byte { return append(b, x.Request.ID...) }
+		}
 		return func(b []byte, x *Exchange) []byte {
 			begin := len(b)
 			for value, next := x.Request.Field(name, 0); next >= 0; value, next = x.Request.Field(name, next) {
