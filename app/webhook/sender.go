@@ -124,7 +124,7 @@ type sender struct {
 	results chan result
 
 	fresh     [2][]delivery // not tried yet; usage is in the second, so that a warning never waits for it
-	retries   byTime
+	retries   [2]byTime     // those that have timed out are in the second, so that no other waits for events that always hang
 	running   int
 	parallel  float64   // limit of running; a receiver with few workers still works on what has timed out, and would never catch up
 	failures  int       // in a row
@@ -180,18 +180,12 @@ func (s *sender) beginAttempts(ctx context.Context) (wait time.Duration) {
 			return wait
 		}
 		var d delivery
-		switch i := slices.IndexFunc(s.fresh[:], func(list []delivery) bool { return len(list) > 0 }); {
-		case i >= 0:
+		if i := slices.IndexFunc(s.fresh[:], func(list []delivery) bool { return len(list) > 0 }); i >= 0 {
 			if d, s.fresh[i] = s.fresh[i][0], s.fresh[i][1:]; len(s.fresh[i]) == 0 {
 				s.fresh[i] = nil
 			}
-		case len(s.retries) == 0:
-			s.retries = nil
-			return time.Hour
-		case s.retries[0].at > time.Now().UnixMilli():
-			return time.Until(time.UnixMilli(s.retries[0].at))
-		default:
-			d = heap.Pop(&s.retries).(delivery)
+		} else if d, wait = s.nextRetry(); wait > 0 {
+			return wait
 		}
 		b := parseBatch(s.queue.table.Get(d.key).Value)
 		if b.lacking(s.receiver)>>d.index&1 == 0 { // another leader has delivered it, or it has expired
@@ -208,14 +202,28 @@ func (s *sender) beginAttempts(ctx context.Context) (wait time.Duration) {
 	return time.Hour
 }
 
+// nextRetry takes one that is due, or returns how long that takes.
+func (s *sender) nextRetry() (d delivery, wait time.Duration) {
+	wait = time.Hour
+	for i, list := range s.retries {
+		if len(list) == 0 {
+			s.retries[i] = nil
+		} else if wait = min(wait, time.Until(time.UnixMilli(list[0].at))); wait <= 0 {
+			return heap.Pop(&s.retries[i]).(delivery), 0
+		}
+	}
+	return d, wait
+}
+
 func (s *sender) finish(r result) {
 	if s.running--; r.failure == "" {
 		s.succeed(r)
 		return
 	}
 	s.queue.noteAttempt(s.receiver, &r)
+	retries := &s.retries[0]
 	if s.failures++; r.isLate {
-		s.parallel = max(s.parallel/2, 1)
+		s.parallel, retries = max(s.parallel/2, 1), &s.retries[1]
 	}
 	r.backoff = cmp.Or(r.backoff, &loop.Backoff{First: retryFirst})
 	if r.backoff.Max = retryMaxRefused; r.isUnavailable {
@@ -229,7 +237,7 @@ func (s *sender) finish(r result) {
 		}
 	}
 	r.at = time.Now().Add(max(r.backoff.Next(), r.retryAfter)).UnixMilli() + 1
-	heap.Push(&s.retries, r.delivery)
+	heap.Push(retries, r.delivery)
 }
 
 func (s *sender) succeed(r result) {

@@ -389,6 +389,28 @@ func TestReceiverWithOneWorker(t *testing.T) {
 	}
 }
 
+func TestHangingEventsDelayNoRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &network{respond: always(-1)}
+		p := begin(t, n, "", to("a"))
+		for i := range 24 {
+			p.Announce(fact(i))
+		}
+		wait(5 * time.Minute)
+		statuses := []int{503, 204}
+		n.set(func(a *attempt, _ http.Header) (status int) {
+			if !strings.Contains(a.body, "t99.") {
+				return -1
+			}
+			status, statuses = statuses[0], statuses[1:]
+			return status
+		})
+		p.Announce(fact(99))
+		wait(40 * time.Second)
+		equal(t, "delivered", len(n.delivered("a")), 1)
+	})
+}
+
 func TestEventsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		now := time.Now()
