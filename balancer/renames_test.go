@@ -73,3 +73,21 @@ func TestRenameWithMembersThatJoin(t *testing.T) {
 	f("d", true)
 	f("e", false)
 }
+
+// TestServiceJoinsItsNeighbour: the two have shared their servers, so only a new host tells that the one that is gone lives on.
+func TestServiceJoinsItsNeighbour(t *testing.T) {
+	f := func(isLost bool, hosts ...string) {
+		t.Helper()
+		old, next := example(t), example(t)
+		old.Clusters = []ClusterConfig{cluster(t, "php", "a", "worker", "*", "php.test"), cluster(t, "api", "b", "worker", "*", "api.test")}
+		next.Clusters = []ClusterConfig{cluster(t, "api", "b", "worker", "*", hosts...)}
+		old.Members, next.Members = map[string]string{"a": "m", "b": "m"}, map[string]string{"b": "m"}
+		r := newRouter(t, old)
+		r.maintenance.Store(&map[string]*Maintenance{"php": {}})
+		if lost, err := r.OrdersLostBy(next); err != nil || (len(lost) > 0) != isLost {
+			t.Errorf("with the hosts %s: %q, %v", hosts, lost, err)
+		}
+	}
+	f(true, "api.test", "new.test")
+	f(false, "api.test")
+}

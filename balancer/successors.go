@@ -8,7 +8,7 @@ import (
 // This file finds the changes of a configuration that can end orders. Only for these is it worth comparing the routes, see renames.go.
 
 // Successors returns the services of old whose orders next can end, each with the services that must then do the same for a tenant:
-//   - A service is gone, and another one has one of its host patterns, or a new one has one of its domains.
+//   - A service is gone, and another one has one of its host patterns, or one that is new or has a new pattern has one of its domains.
 //   - It is gone or has left its servers, and another one has got them.
 //   - Its name stays, and another service has one of its patterns, on its servers or because it has kept none.
 //   - Another service on its servers has a new pattern, which takes some of its requests, or a wider one in place of one that is gone.
@@ -56,6 +56,11 @@ func Successors(old, next *Config) map[string][]string {
 				}
 			}
 		}
+		for other, is := range after.services {
+			if was.sharesServers(is) && is.hasPatternBeside(before) {
+				add(name, other)
+			}
+		}
 	}
 	for pattern, services := range after.byHost {
 		for _, name := range before.byHost[before.widerThan(pattern)] {
@@ -93,6 +98,15 @@ type serviceParts struct {
 
 func (s *serviceParts) sharesServers(other *serviceParts) bool {
 	return overlap(s.pools, other.pools) || overlap(s.members, other.members)
+}
+
+func (s *serviceParts) hasPatternBeside(all configParts) bool {
+	for pattern := range s.hosts {
+		if all.byHost[pattern] == nil {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *serviceParts) losesDomain(now *serviceParts) bool {

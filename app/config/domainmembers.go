@@ -14,11 +14,11 @@ func (c *Config) MemberChecksums() map[string]string {
 	const most = 32
 	named := map[string][]string{}
 	for _, m := range c.StaticMembers {
-		named[m.Domain] = append(named[m.Domain], fmt.Sprintln(m.Host, m.HTTP, m.HTTPS, m.Ports))
+		named[m.Domain] = append(named[m.Domain], fmt.Sprintln(plainName(m.Host), m.HTTP, m.HTTPS, m.Ports))
 	}
 	for _, r := range c.Sources.DNSRecords {
 		m := &r.Member
-		named[m.Domain] = append(named[m.Domain], fmt.Sprintln(r.Name, m.HTTP, m.HTTPS, m.Ports))
+		named[m.Domain] = append(named[m.Domain], fmt.Sprintln(plainName(r.Name), m.HTTP, m.HTTPS, m.Ports))
 	}
 	if k := c.Sources.Kubernetes; k != nil {
 		for _, s := range k.Services {
@@ -41,6 +41,9 @@ func (c *Config) MemberChecksums() map[string]string {
 	}
 	return sums
 }
+
+// plainName returns the same for all spellings of a name in DNS.
+func plainName(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 
 func checksum(text string) string {
 	sum := sha256.Sum256([]byte(text))

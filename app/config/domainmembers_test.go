@@ -10,7 +10,7 @@ func TestMemberChecksumsFollowTheMembers(t *testing.T) {
 	c := &Config{StaticMembers: []balancer.Member{
 		{Domain: "old", Host: "a", HTTP: 80}, {Domain: "old", Host: "b", HTTP: 80},
 		{Domain: "next", Host: "a", HTTP: 81}, {Domain: "next", Host: "b", HTTP: 81},
-		{Domain: "moved", Host: "b", HTTP: 81, Weight: 2}, {Domain: "moved", Host: "a", HTTP: 81}}}
+		{Domain: "moved", Host: "B.", HTTP: 81, Weight: 2}, {Domain: "moved", Host: "a", HTTP: 81}}}
 	for _, domain := range []string{"old", "next", "moved", "gossip"} {
 		c.Clusters = append(c.Clusters, balancer.ClusterConfig{Key: balancer.ClusterID{Domain: domain}})
 	}
