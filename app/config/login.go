@@ -89,12 +89,25 @@ func (d *decoder) warnOfLateHeaders(c *Config, clusters []clusterAt) {
 				}
 			}
 		}
+		d.warnOfForgedLoginHeaders(cl.at, &cl.settings, ofPool[cl.Key.Pool()])
 		if name, ok := strings.CutPrefix(cl.HashBy, "header:"); ok {
 			warn(cl.at, "balance lacks its key", name)
 		}
 		if cl.Affinity.Mode == balancer.AffinitySource {
 			warn(cl.at, "affinity lacks its key", cl.Affinity.SourceHeader)
 		}
+	}
+}
+
+// warnOfForgedLoginHeaders warns if request_headers fills a header of a login with what the client sends.
+func (d *decoder) warnOfForgedLoginHeaders(at *yaml.Node, settings *filter.Config, ofLogins []string) {
+	for _, h := range settings.RequestHeaders {
+		if filter.HasTextOfClient(h.Value) && slices.ContainsFunc(ofLogins, func(name string) bool { return http1.SameHeader([]byte(h.Name), name) }) {
+			d.warn(at, "request_headers lets clients choose the header "+quote(h.Name)+", which members take for the word of a login", "no such line, because the login sets the header")
+		}
+	}
+	for i := range settings.Rules {
+		d.warnOfForgedLoginHeaders(d.at(&settings.Rules[i]), &settings.Rules[i].Filters, ofLogins)
 	}
 }
 

@@ -126,6 +126,11 @@ func parseValue(value string) (parts []part, err error) {
 	return parts, nil
 }
 
+// HasTextOfClient reports whether a value has a placeholder that a client can fill as it likes.
+func HasTextOfClient(value string) bool {
+	return regexp.MustCompile(`(^|[^{])\{(header_\w+|query|uri|path)\}`).MatchString(value)
+}
+
 // placeholder returns the part with this name; nil: there is none. Those of the tenant are empty unless the
 // directory has it, because any other name is only what the client claims.
 func placeholder(name string) part {
