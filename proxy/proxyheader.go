@@ -103,18 +103,20 @@ func simplifyProxyHeader(r *bufio.Reader) (*bufio.Reader, error) {
 	return bufio.NewReaderSize(bytes.NewReader(header), len(header)), nil
 }
 
-// simplifyProxyLine takes a version 1 header from r if its addresses are of different families, which the library refuses. nginx
-// sends that for a client whose address it has from another proxy. Jetway does not use the destination, so the source replaces it.
+// simplifyProxyLine takes a version 1 header from r if its destination is of another family or a Unix socket, which the library refuses.
+// nginx sends that for a client whose address it has from another proxy. Jetway does not use the destination, so the source replaces it.
 func simplifyProxyLine(r *bufio.Reader) *bufio.Reader {
 	const source, destination, count = 2, 3, 6
 	start, _ := r.Peek(min(r.Buffered(), proxyLineMax))
 	line := start[:bytes.IndexByte(start, '\n')+1]
 	words := bytes.Split(line, []byte(" "))
-	if len(words) != count || bytes.ContainsRune(words[source], ':') == bytes.ContainsRune(words[destination], ':') {
+	if len(words) != count {
 		return r
 	}
-	if _, err := netip.ParseAddr(string(words[destination])); err != nil {
-		return r
+	if !bytes.HasPrefix(words[destination], []byte("unix:")) {
+		if to, err := netip.ParseAddr(string(words[destination])); err != nil || to.Is6() == bytes.ContainsRune(words[source], ':') {
+			return r
+		}
 	}
 	words[destination] = words[source]
 	plain := bytes.Join(words, []byte(" "))

@@ -69,6 +69,7 @@ func TestProxyProtocol(t *testing.T) {
 	f("v1", "PROXY TCP4 198.51.100.1 192.0.2.1 4711 80\r\n", "198.51.100.1")
 	f("v1, IPv6", "PROXY TCP6 2001:db8::1 2001:db8::2 4711 80\r\n", "2001:db8::1")
 	f("v1 of nginx, to IPv4", "PROXY TCP6 2001:db8::1 192.0.2.1 4711 80\r\n", "2001:db8::1")
+	f("v1 of nginx, to a socket", "PROXY TCP4 198.51.100.1 unix:/run/nginx.sock 4711 0\r\n", "198.51.100.1")
 	f("v1 of nginx, to IPv6", "PROXY TCP4 198.51.100.1 2001:db8::2 4711 80\r\n", "198.51.100.1")
 	f("v1, unknown", "PROXY UNKNOWN\r\n", "127.0.0.1")
 	f("v2", version2(1, "198.51.100.1:4711", ""), "198.51.100.1")
