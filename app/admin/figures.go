@@ -372,11 +372,15 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	q.FindWho(s.deps.Router.Table().Tenants())
+	tenants := s.deps.Router.Table().Tenants()
+	q.FindWho(tenants)
 	result, err := s.deps.Usage.Usage(ctx, q)
 	if err != nil {
 		respondError(w, http.StatusUnprocessableEntity, err.Error())
 		return
+	}
+	if tenants != nil {
+		result.Total.Include(tenants.Amounts())
 	}
 	v := UsageReport{SchemaVersion: SchemaVersion, Result: result, Warnings: result.LeftOut()}
 	for _, name := range slices.Sorted(maps.Keys(r.URL.Query())) {

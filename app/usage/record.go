@@ -54,6 +54,16 @@ func AmountsOf(c *meter.Counts, more meter.Amounts) Amounts {
 		float64(c[meter.MemberMicros]+more.Get(meter.LongMicros)) / 1e6, float64(more.Get(meter.WorkMicros)) / 1e6, named, more.Get(meter.Unknown)}
 }
 
+// Include gives a 0 to those of the names that were not used, so that all bills have the same columns.
+func (a *Amounts) Include(names []string) {
+	all := make(map[string]uint64, len(names))
+	for _, name := range names {
+		all[name] = 0
+	}
+	maps.Copy(all, a.Named)
+	a.Named = all
+}
+
 // more returns what Counts lacks.
 func (a *Amounts) more() (list meter.Amounts) {
 	list.Add(meter.LongMicros, uint64(max(math.Round(a.WholeMemberSeconds*1e6)-math.Round(a.MemberSeconds*1e6), 0)))

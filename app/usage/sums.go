@@ -100,7 +100,8 @@ func ParseTime(text string, isEnd bool) (time.Time, error) {
 	for _, form := range []struct {
 		layout       string
 		months, days int
-	}{{"2006-01", 1, 0}, {time.DateOnly, 0, 1}, {time.RFC3339, 0, 0}, {"2006-01-02T15:04Z07:00", 0, 0}, {"2006-01-02T15:04:05", 0, 0}, {"2006-01-02T15:04", 0, 0}} {
+	}{{"2006-01", 1, 0}, {time.DateOnly, 0, 1}, {time.RFC3339, 0, 0}, {"2006-01-02T15:04Z07:00", 0, 0},
+		{"2006-01-02T15:04:05Z0700", 0, 0}, {"2006-01-02T15:04:05Z07", 0, 0}, {"2006-01-02T15:04:05", 0, 0}, {"2006-01-02T15:04", 0, 0}} {
 		t, err := time.Parse(form.layout, text)
 		if isEnd {
 			t = t.AddDate(0, form.months, form.days)

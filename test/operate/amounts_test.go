@@ -79,6 +79,7 @@ services:
 	}
 	has(fmt.Sprintf(`"tokens": %d`+"\n", reported.Load()), "usage", "-o", "json")
 	has("unknown_amounts,amount_tokens\n", "usage", "-o", "csv")
+	has("unknown_amounts,amount_tokens\n", "usage", "-o", "csv", "--from", "2020-01", "--to", "2020-01") // so that all bills have the same columns
 	has(fmt.Sprintf("%d of 1000000 tokens this month", reported.Load()), "tenants", "show", "acme")
 	has("GET /t/acme/{id}", "tenants", "show", "acme")
 	has("TOKENS", "tenants", "top", "--by", "time")
@@ -179,7 +180,7 @@ func TestAmountsOfAnotherSite(t *testing.T) {
 	bill := func(s site) string {
 		return run(t, 0, "usage", "--from", "2020-01", "-o", "json", "--admin", "unix:"+s.Socket())
 	}
-	if here, there := bill(near), bill(far); !strings.Contains(here, `"tokens": 43`) || strings.Contains(there, "tokens") {
+	if here, there := bill(near), bill(far); !strings.Contains(here, `"tokens": 43`) || !strings.Contains(there, `"usage": []`) || !strings.Contains(there, `"tokens": 0`) {
 		t.Error(here, there)
 	}
 }
