@@ -189,7 +189,7 @@ func (r *Resolver) WithPlace(f Found, plan, domains string) Found {
 type Residency struct {
 	// only members at these sites get their requests
 	Sites []string `key:"sites,required" is:"name"`
-	// tenants by name; this counts before their plan
+	// tenants by name; this counts before their plan. A rename at a site whose file lacks the name, or the loss of the name in a conflict, ends it, so prefer `plans`
 	Tenants []string `key:"tenants" is:"tenant name"`
 	// all tenants with one of these plans
 	Plans []string `key:"plans" is:"name"`

@@ -311,7 +311,7 @@ func (s *Server) reload(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if v.Reload = s.deps.LastReload(); !v.DryRun {
-		v.Changes = v.Reload.Losses
+		v.Changes, v.Warnings = v.Reload.Losses, s.deps.Config().Warnings
 	}
 	respondJSON(w, http.StatusOK, v)
 }

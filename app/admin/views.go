@@ -131,6 +131,8 @@ type ReloadResponse struct {
 	Reload        Reload `json:"reload"`
 	DryRun        bool   `json:"dry_run"`           // the file is valid, and nothing was changed
 	Changes       string `json:"changes,omitempty"` // what the reload takes away from stored tenants; in a dry run also from clients or members
+	// Warnings are those of the configuration, such as that of an expired certificate; a dry run has none.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // LogLevel is the lowest level that is logged: debug, info, warn or error.

@@ -63,6 +63,7 @@ log file, it creates it.`,
 			return err
 		}
 		fmt.Fprintln(c.OutOrStdout(), done)
+		printTenantWarnings(c.ErrOrStderr(), v.Warnings)
 		if v.Changes != "" && dry {
 			fmt.Fprintln(c.OutOrStdout(), "with a reload,", printable(v.Changes))
 		} else if v.Changes != "" {

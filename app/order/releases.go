@@ -155,6 +155,6 @@ func (e *Env) endOfResult(r *release.Record, service, domain string) string {
 	case r.State == balancer.Running && r.From == serving && r.To == domain:
 		return "jetway release finish " + word(service)
 	default:
-		return fmt.Sprintf("jetway release start %s --from %s --to %s --percent 100", word(service), word(serving), word(domain))
+		return fmt.Sprintf("jetway release start %s --from %s --to %s --percent 100 --stay 0s", word(service), word(serving), word(domain))
 	}
 }

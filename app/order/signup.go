@@ -120,7 +120,11 @@ func ConflictText(c stored.Conflict) string {
 	if c.Kind == "id" {
 		return fmt.Sprintf(cause+"ID %s, so tenant %s does not exist; add it with another ID, or run \"jetway tenants remove %[2]s\"", c.Value, name)
 	}
-	return fmt.Sprintf(cause+"%s %s; tenant %s has lost it, and keeps all else; when all load balancers are there, any change of this tenant ends the warning", c.Kind, c.Value, name)
+	but := ""
+	if c.Kind == "name" {
+		but = ", except what the configuration says of that name"
+	}
+	return fmt.Sprintf(cause+"%s %s; tenant %s has lost it, and keeps all else%s; when all load balancers are there, any change of this tenant ends the warning", c.Kind, c.Value, name, but)
 }
 
 func (e *Env) announceConflicts() {

@@ -22,7 +22,8 @@ type Config struct {
 	// other settings for some requests of a host, by path, method, header or query, see [rules](routing.md#rules); a lower
 	// level replaces the whole list
 	Rules Rules `key:"rules,optional" per:"host"`
-	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins. A preflight has no values of
+	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins. It replaces `Access-Control-Allow-Origin` and
+	// `-Credentials`, also those of `response_headers`. A preflight has no values of
 	// headers, so it gets the first rule with their names. A rule with `methods` or `headers` needs its own `cors` if a wider rule has another. A request
 	// that Jetway cannot read, such as one that gets 431, has no such headers, nor has the 404 for one that no service takes
 	CORS *CORS `key:"cors" short:"allow_origins"`
@@ -39,7 +40,8 @@ type Config struct {
 	Cache *Cache `key:"cache" short:"ttl"`
 	// `true` compresses the responses of members, see [compression](routing.md#compression). An ETag without quotes is dropped. With this or `cors`,
 	// members must repeat their `Vary` in a 304, because Jetway adds its own. Jetway marks ETags, and removes the mark from `If-Match` only where the same
-	// encoding is on, so include the methods that write. HEAD gets the headers of the plain response, unless it is cached
+	// encoding is on, so include the methods that write. HEAD gets the headers of the plain response, unless it is cached. Ranges are not compressed,
+	// so a client that resumes a compressed download needs an ETag in `If-Range`
 	Compress *Compress `key:"compress" short:"encodings"`
 	// HTML that browsers get for errors, see [pages](routing.md#error-pages); a single value stands for file.
 	// At an own host, a malformed request gets the plain page
