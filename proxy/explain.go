@@ -135,6 +135,9 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 	if o := r.ownHost.OwnHost; f == unknownHost && o != nil && e.ForbiddenHost == nil && r.decision.Host == nil {
 		e.Text += fmt.Sprintf(" It is an own host of %s, but no service has its target %s.", o.Tenant, o.Target+o.Path)
 	}
+	if f == unknownHost && (r.filters.ChangesPath() || r.filters.NewHost() != nil) {
+		e.Text += " After url_rewrite, it would reach what another rule or service guards."
+	}
 	if s.conns.isFullFor(r.conn, r.config) {
 		e.Status, e.Reason, e.Text, e.RetryAfter = 503, "connection_limit", "Too many connections.", 1
 	}

@@ -139,3 +139,11 @@ func (c refusalScene) play(t *testing.T, code string) {
 		t.Errorf("explain says Retry-After %d, and the client gets %d", said.RetryAfter, seconds)
 	}
 }
+
+func TestExplainNamesARefusedRewrite(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path_prefix: /admin, respond: 403}, {path_prefix: /app, url_rewrite: {replace_prefix_match: /}}]}`})
+	if said := s.explain("GET app.test/app/admin"); said.Reason != "no_host" || !strings.Contains(said.Text, "url_rewrite") {
+		t.Errorf("%s: %s", said.Reason, said.Text)
+	}
+}

@@ -358,6 +358,15 @@ func UsageQuery(parameter func(name string) string) (usage.Query, error) {
 	return q, err
 }
 
+// bill returns the usage, with all amounts of the configuration in its total.
+func (s *Server) bill(ctx context.Context, q usage.Query) (usage.Result, error) {
+	result, err := s.deps.Usage.Usage(ctx, q)
+	if tenants := s.deps.Router.Table().Tenants(); tenants != nil {
+		result.Total.Include(tenants.Amounts())
+	}
+	return result, err
+}
+
 func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 	q, err := UsageQuery(r.URL.Query().Get)
 	if err != nil {
@@ -372,15 +381,11 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	tenants := s.deps.Router.Table().Tenants()
-	q.FindWho(tenants)
-	result, err := s.deps.Usage.Usage(ctx, q)
+	q.FindWho(s.deps.Router.Table().Tenants())
+	result, err := s.bill(ctx, q)
 	if err != nil {
 		respondError(w, http.StatusUnprocessableEntity, err.Error())
 		return
-	}
-	if tenants != nil {
-		result.Total.Include(tenants.Amounts())
 	}
 	v := UsageReport{SchemaVersion: SchemaVersion, Result: result, Warnings: result.LeftOut()}
 	for _, name := range slices.Sorted(maps.Keys(r.URL.Query())) {

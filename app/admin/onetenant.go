@@ -169,7 +169,7 @@ func (s *Server) ownUsage(w http.ResponseWriter, r *http.Request) {
 	q.Tenant, q.Who = &name, operatorOf(r).stored.Who()
 	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
 	defer cancel()
-	all, err := s.deps.Usage.Usage(ctx, q)
+	all, err := s.bill(ctx, q)
 	if err != nil {
 		respondError(w, http.StatusUnprocessableEntity, "cannot return the usage of this time; ask for whole days of UTC, or for fewer")
 		return

@@ -108,9 +108,10 @@ func TestWarningsOfLogins(t *testing.T) {
 	f("rules: [{headers: {X-Tenant-Name: acme}, respond: 403}]", "the rule can never match")
 	f(`rules: [{path: /a, forward_auth: {url: "http://a.test", headers: [X-Mail]}}], balance: {hash: "header:X-Mail"}`, "balance lacks its key")
 	f(`forward_auth: {url: "http://a.test", headers: [Authorization]}, rules: [{headers_regex: {Authorization: Bearer}, cost: 1}]`, "")
-	f(password+`request_headers: {X-User: "{header_x_name}"}`, "lets clients choose")
-	f(password+`rules: [{path: /a, request_headers: {X_User: "a{query}"}}]`, "lets clients choose")
-	f(password+`request_headers: {X-User: "{{query}}", X-Name: "{header_x_name}"}`, "")
+	f(password+`request_headers: {X-User: "{header_x_name}"}`, "by what the client sends")
+	f(password+`rules: [{path: /a, request_headers: {X_User: "a{query}"}}]`, "by what the client sends")
+	f(password+`request_headers: {X-User: "{host}"}`, "by what the client sends")
+	f(password+`request_headers: {X-User: "{{query}}{tenant}", X-Name: "{header_x_name}"}`, "")
 	f(password+`affinity: {mode: source, source: "header:X-User"}`, "affinity lacks its key")
 	f("rules: [{headers: {Upgrade: websocket}, respond: 403}]", "")
 	for _, name := range []string{"X-Forwarded-For", "X-Forwarded-Proto", "X-Real-IP", "Proxy-Authorization"} {

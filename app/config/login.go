@@ -103,7 +103,7 @@ func (d *decoder) warnOfLateHeaders(c *Config, clusters []clusterAt) {
 func (d *decoder) warnOfForgedLoginHeaders(at *yaml.Node, settings *filter.Config, ofLogins []string) {
 	for _, h := range settings.RequestHeaders {
 		if filter.HasTextOfClient(h.Value) && slices.ContainsFunc(ofLogins, func(name string) bool { return http1.SameHeader([]byte(h.Name), name) }) {
-			d.warn(at, "request_headers lets clients choose the header "+quote(h.Name)+", which members take for the word of a login", "no such line, because the login sets the header")
+			d.warn(at, "request_headers replaces the header "+quote(h.Name)+" of a login by what the client sends, or by nothing", "no such line, because the login sets the header")
 		}
 	}
 	for i := range settings.Rules {

@@ -54,7 +54,7 @@ type Config struct {
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also
 	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,
-	// `{host}`, `{scheme}`, `{request_id}` and [more](routing.md#headers). An empty result removes the header; `{header_x_request_id}` is empty unless a trusted proxy sends it
+	// `{host}`, `{scheme}`, `{request_id}` and [more](routing.md#headers). Rules and placeholders see only what the client has sent, and no header of a login. An empty result removes the header; `{header_x_request_id}` is empty unless a trusted proxy sends it
 	RequestHeaders RequestHeaders `key:"request_headers,optional" is:"header changes"`
 	// Jetway responds with a [redirect](routing.md#redirects); a single value is the `url`.
 	// It drops a `?` that nothing follows

@@ -32,7 +32,7 @@ type ForwardAuth struct {
 	Path string `key:"path,optional" is:"URL path" query:"named" missing:"/"`
 	// with `url`: PEM, the CAs of the service
 	CAFile string `key:"ca_file,optional" is:"file" check:"certificates" missing:"the system's CAs"`
-	// headers of its response that members get; Jetway always removes the client's headers with these names
+	// headers of its response that members get; Jetway always removes the client's headers with these names. Several lines of one header become one, with commas
 	Headers []string `key:"headers,optional" is:"name"`
 	// header of its response that names the tenant
 	TenantHeader string `key:"tenant_header,optional" is:"header field"`

@@ -108,7 +108,7 @@ func parseValue(value string) (parts []part, err error) {
 		}
 	}
 	end := 0
-	for _, at := range regexp.MustCompile(`\{\{\w+\}\}|\{\w+\}`).FindAllStringIndex(value, -1) {
+	for _, at := range bracesIn(value) {
 		text(value[end:at[0]])
 		end = at[1]
 		name := value[at[0]+1 : end-1]
@@ -128,7 +128,15 @@ func parseValue(value string) (parts []part, err error) {
 
 // HasTextOfClient reports whether a value has a placeholder that a client can fill as it likes.
 func HasTextOfClient(value string) bool {
-	return regexp.MustCompile(`(^|[^{])\{(header_\w+|query|uri|path)\}`).MatchString(value)
+	return slices.ContainsFunc(bracesIn(value), func(at []int) bool {
+		name := value[at[0]+1 : at[1]-1]
+		return name[0] != '{' && !slices.Contains([]string{"tenant", "tenant_id", "plan", "client", "scheme", "request_id", "port"}, name)
+	})
+}
+
+// bracesIn returns where a value has {word} and {{word}}.
+func bracesIn(value string) [][]int {
+	return regexp.MustCompile(`\{\{\w+\}\}|\{\w+\}`).FindAllStringIndex(value, -1)
 }
 
 // placeholder returns the part with this name; nil: there is none. Those of the tenant are empty unless the
