@@ -122,7 +122,7 @@ func (a *affinity) editSetCookie(buf []byte, f *http1.Field, at *attempt) []byte
 	case mode == balancer.AffinityRoute:
 		a.noteNew()
 		r := a.request
-		if _, route := cutRoute(value); string(route) == e.Upstream.Member().ID && !r.table.IsIDAmbiguous(&r.decision, e.Upstream) {
+		if _, route := cutRoute(value); string(route) == e.Upstream.Member().ID && !balancer.IsCookieRoute(route) && !r.table.IsIDAmbiguous(&r.decision, e.Upstream) {
 			break // the member has already appended its own ID (Tomcat: jvmRoute)
 		}
 		begin := len(buf)

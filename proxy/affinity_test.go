@@ -410,6 +410,18 @@ func TestRouteMode(t *testing.T) {
 	}
 }
 
+func TestMemberIDLikeARoute(t *testing.T) {
+	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityRoute})
+	s.list[0].ID = "replica1"
+	s.router.SetMembers(s.list[:1])
+	s.fields("Set-Cookie: JSESSIONID=abc.replica1")
+	cookie := s.get("/", "").header.Get("Set-Cookie")
+	s.want("cookie seen", s.get("/", cookie).cookie, "JSESSIONID=abc.replica1")
+	for _, cookie := range []string{"", cookie} {
+		s.want("target", s.get("/p;jsessionid=abc.replica1", cookie).uri, "/p;jsessionid=abc.replica1")
+	}
+}
+
 func TestSourceMode(t *testing.T) {
 	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinitySource})
 	s.same(6, "/", "", s.get("/", "").member)

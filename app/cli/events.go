@@ -28,7 +28,9 @@ func eventsCommand() *cobra.Command {
 		Short: "Show what changed in a running Jetway",
 		Long: `Shows the last changes, the oldest first: members that join, leave or are
 ejected, reloads, and actions of operators. With -f it continues until you
-interrupt it. With -f -o json it prints one JSON object per line.`,
+interrupt it. With -f -o json it prints one JSON object per line. After five
+events of a kind in a second, only the last one shows, with their number in
+similar_events. The log has all.`,
 		Example: "  jetway events\n  jetway events -f\n  jetway events -f -o json | jq -r 'select(.event == \"member ejected\") | .fields.member'",
 		Args:    noArguments,
 	}

@@ -98,7 +98,8 @@ export function changes(events, view) {
         (!f.peer || o.name === f.peer),
     );
     if (!old || !join(old, one)) {
-      if (one.n > 1 && kind !== 'sessions') several(one);
+      if (one.n > 1 && kind.startsWith('member_')) several(one);
+      else if (one.n > 1 && kind !== 'sessions') one.what += `, after ${plural(one.n - 1, 'similar event')}`;
       out.push(one);
     }
   }
