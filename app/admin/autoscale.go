@@ -40,6 +40,9 @@ func scalingAlarms(all []autoscale.ClusterStatus) []problem.Problem {
 		} else if c.Failures > 0 && c.Ready < c.Desired {
 			p.Severity = problem.Warning
 			warnings = append(warnings, p.And("the last start failed, and Jetway tries again"))
+		} else if c.AwaitsList {
+			p.Severity = problem.Warning
+			warnings = append(warnings, p.And("its driver fails to list the instances"))
 		}
 	}
 	alarms = append(alarms, warnings...)

@@ -480,6 +480,12 @@ func TestFirstFailedStartIsAWarning(t *testing.T) {
 	}
 }
 
+func TestWarningOfFailingList(t *testing.T) {
+	if list := scalingAlarms([]autoscale.ClusterStatus{{Domain: "a", AwaitsList: true}}); len(list) != 1 || list[0].Severity != problem.Warning {
+		t.Errorf("%+v", list)
+	}
+}
+
 // TestEmptyClusterAtItsLimit: no start fails, but its requests do.
 func TestEmptyClusterAtItsLimit(t *testing.T) {
 	list := scalingAlarms([]autoscale.ClusterStatus{{Domain: "serves", Leader: true, Limit: "full", Ready: 1}, {Domain: "starts", Leader: true, Limit: "full", Booting: 1},

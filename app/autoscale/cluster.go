@@ -41,6 +41,7 @@ type cluster struct {
 	instancesListed bool      // the driver has returned its list of instances
 	nextListAt      time.Time // earliest time of the next list
 	listInProgress  bool
+	listHasFailed   bool                 // the last time
 	listComplete    bool                 // the driver names the members that it starts, and its list is complete
 	callsInProgress int                  // calls of the driver in progress
 	unstoppable     map[string]time.Time // members that the driver cannot stop, and when to try again; zero: never
@@ -80,6 +81,14 @@ func (c *cluster) wantedMembers() int {
 		return *m
 	}
 	return max(min(c.recommendation.WantedMembers, c.settings.Max), c.settings.Min)
+}
+
+// isPaused reports whether failed starts have ended scaling by load.
+func (c *cluster) isPaused() bool { return c.saved.Paused != "" && c.saved.ManualSize == nil }
+
+// lacksMembers reports whether the Scaler is to add some.
+func (c *cluster) lacksMembers() bool {
+	return !c.isPaused() && c.wantedMembers() > c.input.Ready+c.booting()
 }
 
 // reason says why wantedMembers is not what the load needs.

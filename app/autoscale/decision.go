@@ -168,6 +168,7 @@ type ClusterStatus struct {
 	ScaleDownBlocked string     `json:"scale_down_blocked,omitempty"` // why it does not shrink now; empty: it may
 	Orders           []string   `json:"orders"`                       // open orders
 	Limit            string     `json:"-"`                            // the maximum that keeps it from growing; only the leader knows it
+	AwaitsList       bool       `json:"-"`                            // the leader gives no order, because the driver fails to list its instances
 }
 
 // CanStart reports whether a request for a cluster without members can expect one. It can wait for the second attempt.
@@ -229,7 +230,7 @@ func (s *Scaler) Status() []ClusterStatus {
 			Min: c.settings.Min, Max: c.settings.Max, Ready: c.input.Ready, Booting: c.booting(), Stopping: c.input.Stopping,
 			Demand: c.input.Demand, Queued: c.queued, Desired: c.wantedMembers(), Formula: c.recommendation.Formula, Reason: c.reason(), ManualSize: c.saved.ManualSize,
 			Paused: c.saved.Paused, Alarm: c.saved.Alarm, Failures: c.saved.Failures, ScaleDownBlocked: c.scaleDownBlocked, Orders: []string{},
-			Lost: append([]string{}, c.lost...), Limit: c.limit}
+			Lost: append([]string{}, c.lost...), Limit: c.limit, AwaitsList: s.leader && c.canOrder() && c.listHasFailed && !c.instancesListed}
 		if at := c.saved.RetryAt; at.After(s.now()) {
 			v.RetryAt = &at
 		}

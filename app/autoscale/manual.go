@@ -62,6 +62,9 @@ func (s *Scaler) followSizesLocked() {
 		if number == 0 || number == h.SizeOrder && sameSize(size, h.ManualSize) || number < h.SizeOrder {
 			continue
 		}
+		if h.Paused != "" { // a release just before this order can have been replaced unseen
+			h.RetryAt = time.Time{}
+		}
 		h.ManualSize, h.SizeOrder, h.Paused, h.Alarm, c.lastLogged = size, number, "", false, ""
 		if size == nil {
 			h.Failures, h.FailedAt, h.RetryAt = 0, time.Time{}, time.Time{}

@@ -49,7 +49,7 @@ func (s *Scaler) giveOrdersLocked(c *cluster, now time.Time, room *int) {
 	}
 	want, current := c.wantedMembers(), c.input.Ready+c.booting()
 	switch {
-	case c.saved.Paused != "" && c.saved.ManualSize == nil:
+	case c.isPaused():
 		if want != current {
 			s.recordDecisionOnceLocked(c, newResult(decisionStillPaused, "paused"), c.saved.Paused)
 		}
@@ -279,7 +279,7 @@ func (s *Scaler) handleInstanceList(c *cluster, d driver.Driver, confirmed map[s
 	if d != c.driver {
 		return // the cluster has another driver now
 	}
-	if err != nil && !errors.Is(err, driver.ErrNoList) {
+	if c.listHasFailed = err != nil && !errors.Is(err, driver.ErrNoList); c.listHasFailed {
 		s.recordDecisionOnceLocked(c, newResult(decisionWait, "wait"), "the driver did not return its list of instances: "+err.Error())
 		return
 	}

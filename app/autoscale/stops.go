@@ -149,6 +149,7 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 				s.keepMemberLocked(c, st, "no other member is up", now)
 				s.publishStateLocked()
 			}
+		case !st.Lost && c.lacksMembers(): // addMembersLocked uses it again, also if its time is over
 		case !now.Before(st.Deadline):
 			sessions := fmt.Sprint(m.Sessions)
 			if m.HasCookies {
