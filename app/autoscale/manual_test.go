@@ -16,7 +16,7 @@ func TestSizeAfterDrainTime(t *testing.T) {
 		r.asked.Store(5)
 		r.run()
 		r.scale(new(3))
-		r.want(r.after(10*time.Second), "3 up, 0 draining")
+		r.want(r.after(10*time.Second+tickEvery/2), "3 up, 0 draining") // between two ticks
 		r.scale(new(0))
 		r.want(r.after(time.Second), "0 up, 3 draining")
 		r.end()
