@@ -17,6 +17,7 @@ const (
 type MemberStatus struct {
 	Member          Member
 	State           string    // one of State*
+	Undrained       string    // State without a drain
 	Reason          string    // reason of the last change, for operators; empty: there was none
 	Since           time.Time // when State last changed
 	InFlight        int64
@@ -54,7 +55,7 @@ func (u *Upstream) Status(now int64) MemberStatus {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	s.State = u.stateLocked()
+	s.State, s.Undrained = u.stateLocked(), u.stateWithLocked(n&^drainFlags)
 	s.Reason = u.ejection.reasons[s.State]
 	if u.ejection.stateSince != 0 {
 		s.Since = time.Unix(0, u.ejection.stateSince)

@@ -52,7 +52,7 @@ type Settings struct {
 	Concurrency ConcurrencyConfig `key:"autoscale"`
 	// how long a member may finish its requests and learned sessions before Jetway stops it
 	DrainTimeout time.Duration `key:"autoscale.drain" default:"5m"`
-	// only log the decisions; start and stop no members
+	// only log the decisions; start and stop no members. A member that autoscaling drains stays so, until `jetway undrain`
 	DryRun       bool `key:"autoscale.dry_run"`
 	Driver       driver.Config
 	StartupDelay time.Duration // a member that has not joined after this time counts as failed

@@ -35,6 +35,7 @@ type MemberLoad struct {
 	InFlight  int64
 	Sessions  int  // bound to it; 1 if they cannot be counted
 	IsDrained bool // by an order, and not by itself
+	IsFailing bool // down or ejected, also while it drains
 	// HasCookies says that the clients keep its sessions, so Sessions is no count.
 	HasCookies bool
 }
@@ -66,7 +67,8 @@ func (f *RouterFleet) Observe(now time.Time) []Observation {
 			if s.Member.Backup {
 				continue // it only helps until there are enough others
 			}
-			m := MemberLoad{ID: s.Member.ID, Host: s.Member.Host, State: s.State, Static: s.Member.Source == balancer.SourceStatic, InFlight: s.InFlight, IsDrained: s.Drained}
+			m := MemberLoad{ID: s.Member.ID, Host: s.Member.Host, State: s.State, Static: s.Member.Source == balancer.SourceStatic, InFlight: s.InFlight, IsDrained: s.Drained,
+				IsFailing: s.Undrained == balancer.StateDown || s.Undrained == balancer.StateEjected}
 			switch c.Config.Affinity.Mode {
 			case balancer.AffinityCookie, balancer.AffinityRoute:
 				m.Sessions, m.HasCookies = 1, true // stored at the clients, so there may be some until the end of the drain

@@ -80,7 +80,7 @@ func (s *Scaler) recordDryRunLocked(c *cluster) {
 func (s *Scaler) addMembersLocked(c *cluster, now time.Time, n int, room *int) {
 	free := c.settings.Max - c.totalMembers()
 	for _, st := range slices.Clone(c.saved.Stops) {
-		if n > 0 && st.Order == nil && !st.Lost && c.findMember(st.Member) != nil {
+		if n > 0 && c.canReturn(st) {
 			s.fleet.Drain(c.key, st.Member, false)
 			s.removeStopLocked(c, st)
 			s.recordDecisionLocked(c, newResult(decisionKeep, "keep %s", st.Member), "it is needed again", "", zerolog.InfoLevel)

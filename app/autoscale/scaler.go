@@ -358,6 +358,8 @@ func (s *Scaler) giveOrdersNow() {
 			c.setMembers(seen[i].Members, now, s.fleetProblem)
 			s.recordJoinedLocked(c)
 			current += c.totalMembers()
+			// The policy has not seen the members that have joined since the last tick.
+			c.recommendation.WantedMembers = max(c.recommendation.WantedMembers, c.input.currentMembers())
 		}
 	}
 	room := s.roomForMembersLocked(current)

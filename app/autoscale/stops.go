@@ -149,7 +149,7 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 				s.keepMemberLocked(c, st, "no other member is up", now)
 				s.publishStateLocked()
 			}
-		case !st.Lost && c.lacksMembers(): // addMembersLocked uses it again, also if its time is over
+		case c.canReturn(st) && c.lacksMembers(): // addMembersLocked uses it again, also if its time is over
 		case !now.Before(st.Deadline):
 			sessions := fmt.Sprint(m.Sessions)
 			if m.HasCookies {
@@ -160,6 +160,12 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 			s.orderStopLocked(c, now, st, "it is idle")
 		}
 	}
+}
+
+// canReturn reports whether the member of a stop would serve again.
+func (c *cluster) canReturn(st *PendingStop) bool {
+	m := c.findMember(st.Member)
+	return st.Order == nil && !st.Lost && m != nil && !m.IsFailing
 }
 
 // isUndrained reports whether an operator has ended the drain for a stop.

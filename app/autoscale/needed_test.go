@@ -64,3 +64,35 @@ func TestStatusSaysThatTheListFails(t *testing.T) {
 		}
 	})
 }
+
+func TestDeadMemberIsNotUsedAgain(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.asked.Store(5)
+		r.run()
+		r.want(r.after(10*time.Second+tickEvery/2), "1 up, 0 draining")
+		r.scale(new(0))
+		r.want(r.after(time.Second), "0 up, 1 draining")
+		r.mu.Lock()
+		r.members[0].IsFailing = true
+		r.mu.Unlock()
+		r.scale(new(1))
+		if r.after(time.Second); len(r.starts()) != 2 {
+			t.Errorf("starts: %v", r.starts())
+		}
+	})
+}
+
+func TestMembersThatJoinDuringTheFirstList(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.members = []MemberLoad{{ID: "a", State: "up"}}
+		r.list = func() (driver.InstanceList, error) {
+			time.Sleep(tickEvery / 2)
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.members = append(r.members, MemberLoad{ID: "b", State: "up"}, MemberLoad{ID: "c", State: "up"})
+			return driver.InstanceList{}, nil
+		}
+		r.run()
+		r.want(r.after(r.settings.Concurrency.ScaleDownDelay/2), "3 up, 0 draining")
+	})
+}
