@@ -122,11 +122,7 @@ func (a *affinity) tryRouteCookie(inPath bool, _, value []byte) (more bool) {
 		return true // the same session as in the cookie, whose route says more
 	}
 	id, route := cutRoute(value)
-	ours := balancer.IsCookieRoute(route)
-	if ours && inPath { // the ID of a member can look the same, as replica1 does
-		e, _ := r.decision.View.CookieRouteEndpoint(route, a.now())
-		ours = e == nil || e.Upstream.Member().ID != string(route)
-	}
+	ours := r.decision.View.IsOwnRoute(route)
 	if ours && !inPath {
 		a.stripCookies = true
 	} else if ours && a.routeInTarget[1] == 0 {

@@ -416,7 +416,9 @@ func TestMemberIDLikeARoute(t *testing.T) {
 	s.router.SetMembers(s.list[:1])
 	s.fields("Set-Cookie: JSESSIONID=abc.replica1")
 	cookie := s.get("/", "").header.Get("Set-Cookie")
-	s.want("cookie seen", s.get("/", cookie).cookie, "JSESSIONID=abc.replica1")
+	for _, cookie := range []string{"JSESSIONID=abc.replica1", cookie} {
+		s.want("cookie seen", s.get("/", cookie).cookie, "JSESSIONID=abc.replica1")
+	}
 	for _, cookie := range []string{"", cookie} {
 		s.want("target", s.get("/p;jsessionid=abc.replica1", cookie).uri, "/p;jsessionid=abc.replica1")
 	}
