@@ -103,6 +103,9 @@ func TestForwardAuth(t *testing.T) {
 				http.Redirect(w, r, "https://login.test/", http.StatusFound)
 			case "renew":
 				w.Header().Set("Set-Cookie", "sid=new; Path=/")
+			case "basic":
+				w.Header().Set("WWW-Authenticate", `Basic realm="git"`)
+				w.WriteHeader(401)
 			case "two":
 				w.Header()["X-Org"] = []string{"acme", "bolt"}
 			case "proxy":
@@ -128,9 +131,14 @@ func TestForwardAuth(t *testing.T) {
 	for _, page := range []string{"", "\nSec-Fetch-Mode: navigate"} {
 		s.want("GET /a?b"+page, "status 302", "Location: /in?rd=http%3A%2F%2Fapp.test%2Fa%3Fb")
 	}
-	for _, other := range []string{"Sec-Fetch-Mode: cors", "Sec-Fetch-Mode: no-cors", "Accept: application/json", "Authorization: x", "X-Requested-With: XMLHttpRequest", "Connection: Upgrade\nUpgrade: websocket"} {
+	for _, other := range []string{"Sec-Fetch-Mode: cors", "Sec-Fetch-Mode: no-cors", "Accept: application/json", "Accept: text/event-stream", "Accept: image/png,*/*;q=0.8",
+		"Accept: text/html\nSec-Purpose: prefetch;prerender", "Authorization: x", "X-Requested-With: XMLHttpRequest", "Connection: Upgrade\nUpgrade: websocket"} {
 		s.want("GET /a\n"+other, "status 401", "Www-Authenticate", "who?")
 	}
+	s.want("POST /a\nAccept: */*\n\nbody", "status 401")
+	s.want("POST /a\nAccept: text/html\n\nbody", "status 302")
+	s.want("GET /a?basic\nAccept: */*", "status 401", "Www-Authenticate: Basic")
+	s.want("GET /a?basic\nAccept: text/html", "status 302")
 	for _, path := range []string{"/", "/kept"} {
 		s.want("GET "+path+"?proxy\nProxy-Authorization: Basic right", "status 200", "!right")
 		s.want("GET "+path+"?proxy\nProxy-Authorization: Basic wrong", "status 407", "Proxy-Authenticate: Basic")

@@ -359,7 +359,7 @@ func (a *forwardAuth) refusal(x *Exchange, res *fasthttp.Response) *Reply {
 	contentType, _ := x.Request.Field("content-type", 0)
 	isGRPC := bytes.HasPrefix(contentType, []byte("application/grpc"))
 	switch {
-	case reply.Status == 401 && a.SignIn != "" && !isGRPC && canSignIn(x.Request):
+	case reply.Status == 401 && a.SignIn != "" && !isGRPC && canSignIn(x.Request, res.Header.Peek("WWW-Authenticate")):
 		reply.Status, reply.Header = 302, [][2]string{{"Location", strings.ReplaceAll(text.EscapeURL(a.SignIn, ""), "{url}", url.QueryEscape(x.urlWithoutTokens()))}}
 	case reply.Status/100 == 3 && isGRPC:
 		reply.Status = 401
@@ -384,9 +384,15 @@ func (a *forwardAuth) refusal(x *Exchange, res *fasthttp.Response) *Reply {
 
 // canSignIn reports whether a request can be for a page, whose user can log in. The parts of an open page must not begin logins of
 // their own: each would replace the cookie of the one in progress. Browsers send Sec-Fetch-Mode only over HTTPS.
-func canSignIn(r *http1.Request) bool {
+//
+// A client that takes anything, as curl does, sees the redirect too. But git waits for the challenge of the service, and
+// wget would take the login page for the success of its POST.
+func canSignIn(r *http1.Request, challenge []byte) bool {
 	mode, hasMode := r.Field("sec-fetch-mode", 0)
-	return (hasMode < 0 || string(mode) == "navigate") && !r.AcceptsJSON() && !r.AsksForWebSocket() && !hasItem(&r.Header, "x-requested-with", "XMLHttpRequest") &&
+	accept, _ := r.Field("accept", 0)
+	purpose, _ := r.Field("sec-purpose", 0)
+	isPlain := (len(accept) == 0 || string(accept) == "*/*") && (string(r.Method) == "GET" || string(r.Method) == "HEAD") && !beginsWithOneOf(challenge, "basic")
+	return (r.WantsPage() || isPlain) && (hasMode < 0 || string(mode) == "navigate") && !bytes.HasPrefix(purpose, []byte("prefetch")) && !r.AsksForWebSocket() && !hasItem(&r.Header, "x-requested-with", "XMLHttpRequest") &&
 		!slices.ContainsFunc(r.Fields, func(f http1.Field) bool { return f.IsProxyLogin() || http1.EqualFold(f.Name, "authorization") })
 }
 
