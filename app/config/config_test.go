@@ -296,6 +296,7 @@ func TestWarnings(t *testing.T) {
 	const app = "services: {app: {hosts: [app.test], members: [10.0.0.1:80], "
 	f(app+"response_headers: {remove: Server}}}", "counts as the name of a header")
 	f(app+"cors: [https://b.test], response_headers: {Access-Control-Allow-Credentials: true}}}", "cors removes the header")
+	f(app+"domains: {app: {sub_domains: {mgt: {hosts: [admin.test], members: [10.0.0.2:80]}}}}}}", "these members get no requests")
 	f(app+"response_headers: {Link: a, link: b}}}", "only this last value")
 	f(app+"request_headers: {add: {X-Roles: a}}}, defaults: {request_headers: {remove: [X-Roles]}}}", "the client's value too")
 	f(app+"request_headers: {X-Client: $remote_addr, X-Price: $5}}}", "$remote_addr as this text")

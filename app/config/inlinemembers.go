@@ -132,6 +132,26 @@ func (d *decoder) addListedMembers(c *Config, clusters []clusterAt) {
 	d.warnOfRepeatedMembers(clusters)
 }
 
+// warnOfUnusedMembers finds lists that all sub-domains replace. That happens if the first sub_domains lacks worker.
+func (d *decoder) warnOfUnusedMembers(services []service, clusters []clusterAt) {
+	used := map[*string]bool{}
+	for i := range clusters {
+		if list := d.membersOf(&clusters[i]); len(list) > 0 {
+			used[&list[0]] = true
+		}
+	}
+	for i := range services {
+		for j := range services[i].Domains {
+			domain := &services[i].Domains[j]
+			list := d.membersOf(&clusterAt{ClusterConfig: balancer.ClusterConfig{Service: services[i].Name, Key: balancer.ClusterID{Domain: domain.Name}},
+				levels: []*block{&services[i].Block, &domain.Block}})
+			if len(list) > 0 && !used[&list[0]] && len(domain.SubDomains) > 0 {
+				d.warn(d.at(&list[0]), "these members get no requests, because each of the sub_domains has its own", "worker: {} among the sub_domains of "+quote(domain.Name)+", or no such list")
+			}
+		}
+	}
+}
+
 // warnOfRepeatedMembers finds services that list the same servers in domains of their own.
 func (d *decoder) warnOfRepeatedMembers(clusters []clusterAt) {
 	first := map[string]*clusterAt{}
