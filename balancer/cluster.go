@@ -112,7 +112,7 @@ func (c *Cluster) EndForeign(status int) {
 
 func (c *Cluster) countEnd(status int) {
 	c.State.InFlight.Add(-1)
-	if class := status / 100; class >= 0 && class < len(c.State.Responses) {
+	if class := min(status/100, len(c.State.Responses)-1); class >= 0 {
 		c.State.Responses[class].Add(1)
 	}
 }

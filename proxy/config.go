@@ -120,7 +120,7 @@ type TLSConfig struct {
 	// load balancers, so that they can resume each other's sessions; empty: generated keys, replaced daily, which peers
 	// share
 	TicketKeyFile string `key:"ticket_key_file" is:"file" check:"ticket keys"`
-	// respond with 421 if Host is not the server name of the TLS connection
+	// respond with 421 if Host is not the server name of the TLS connection. Chromium then does not repeat a WebSocket to another host of the same certificate
 	StrictSNI bool `key:"strict_sni"`
 	// ClientCAText is PEM, in place of ClientCAFile. Without RequireClientCert, Jetway then accepts any certificate, and
 	// believes none.

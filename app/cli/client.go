@@ -343,6 +343,9 @@ func (cl *client) responseError(status int, body []byte) error {
 	}
 	if said.Code == problem.UnknownEndpoint {
 		said.Error = "the running Jetway is an older version, which cannot do this; run jetway upgrade to use the new one"
+		if cl.socket == "" && strings.Count(strings.TrimSuffix(cl.baseURL, "/"), "/") > 2 {
+			said.Error += ". Or a proxy has changed the path, as nginx does with a slash in a name"
+		}
 	}
 	return said.Code.Mark(errors.New(said.Error))
 }

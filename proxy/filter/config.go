@@ -62,7 +62,8 @@ type Config struct {
 	// Jetway sends a [fixed response](routing.md#fixed-responses); a single value is the `status`.
 	// Its requests count as load, and so wake an empty elastic cluster
 	Respond *Respond `key:"respond" short:"status" whole:"redirect_to"`
-	// members get [another path or Host](routing.md#changed-paths); parameters of `Link`, such as `imagesrcset`, are not translated
+	// members get [another path or Host](routing.md#changed-paths); parameters of `Link`, such as `imagesrcset`, are not translated. A group such as `$1` keeps the
+	// suffix that affinity `route` adds to `;jsessionid=`
 	URLRewrite *URLRewrite `key:"url_rewrite" whole:""`
 
 	Off []string // keys that the file has switched off
