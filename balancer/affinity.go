@@ -197,15 +197,6 @@ func (v *ListenerView) CookieRouteEndpoint(route []byte, now int64) (e *Endpoint
 	return v.slots[i].endpoint, true
 }
 
-// IsOwnRoute reports whether Jetway has added a suffix. The ID of a member can look the same, as replica1 does.
-func (v *ListenerView) IsOwnRoute(suffix []byte) bool {
-	if !IsCookieRoute(suffix) {
-		return false
-	}
-	i, known := v.sessionIndex.cookieRoutes[string(suffix)]
-	return !known || v.slots[i].endpoint.Upstream.key.id != string(suffix)
-}
-
 // HashEndpoint chooses an available member by hash, except those in tried. It
 // returns nil if none is left.
 //

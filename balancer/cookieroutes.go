@@ -19,6 +19,23 @@ func (t *Table) indexCookieRoutes() map[string][]ClusterID {
 	return index
 }
 
+// IsOwnRoute reports whether Jetway has added a suffix. The ID of a member can look the same, as replica1 does.
+func (t *Table) IsOwnRoute(suffix []byte) bool {
+	return IsCookieRoute(suffix) && !t.idsLikeRoutes[string(suffix)]
+}
+
+// noteIDsLikeRoutes fills idsLikeRoutes, whatever the affinity: a login service can have a jvmRoute too.
+func (t *Table) noteIDsLikeRoutes(members []*Member) {
+	for _, m := range members {
+		if id := m.ID; len(id) == CookieRouteSize && IsCookieRoute([]byte(id)) {
+			if t.idsLikeRoutes == nil {
+				t.idsLikeRoutes = map[string]bool{}
+			}
+			t.idsLikeRoutes[id] = true
+		}
+	}
+}
+
 // IsRouteElsewhere reports whether only other clusters than c have a member with this route.
 func (t *Table) IsRouteElsewhere(route []byte, c *Cluster) bool {
 	all := t.cookieRoutes()[string(route)]

@@ -217,6 +217,7 @@ func (r *Router) rebuildLocked() {
 // buildLocked adds clusters and sorted members to an empty Table, and returns
 // the upstreams in use.
 func (r *Router) buildLocked(t *Table, clusters []*ClusterConfig, members []*Member) map[upstreamKey]*Upstream {
+	t.noteIDsLikeRoutes(members)
 	t.byKey = make(map[ClusterID]*Cluster, len(clusters))
 	pools := make(map[ClusterID]*PoolState, len(clusters))
 	for _, cc := range clusters {

@@ -42,7 +42,8 @@ type Table struct {
 	caches     bool                      // some service does
 	ownSite    *Upstream                 // shows whether this site drains; nil: there are no sites
 
-	cookieRoutes func() map[string][]ClusterID // see indexCookieRoutes; few tables need it
+	cookieRoutes  func() map[string][]ClusterID // see indexCookieRoutes; few tables need it
+	idsLikeRoutes map[string]bool               // see IsOwnRoute
 }
 
 // Host is a host pattern, with the clusters that list it.
@@ -172,7 +173,7 @@ func (t *Table) IsOwnCookie(c *Cluster, name, value []byte) bool {
 
 // RouteSizeIn returns how many bytes Jetway has appended to a cookie of the application, in any cluster. value has no quotes.
 func (t *Table) RouteSizeIn(name, value []byte) int {
-	if dot := bytes.LastIndexByte(value, '.'); dot > 0 && IsCookieRoute(value[dot+1:]) && slices.Contains(t.routed, string(name)) {
+	if dot := bytes.LastIndexByte(value, '.'); dot > 0 && t.IsOwnRoute(value[dot+1:]) && slices.Contains(t.routed, string(name)) {
 		return len(value) - dot
 	}
 	return 0

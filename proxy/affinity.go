@@ -301,7 +301,7 @@ func (a *affinity) appendCookiesForMember(b []byte, f *http1.Field) (_ []byte, c
 				cookie = nil
 			}
 		case balancer.AffinityRoute:
-			if _, route := cutRoute(http1.Unquote(value)); a.config.IsSessionCookie(name) && a.request.decision.View.IsOwnRoute(route) {
+			if _, route := cutRoute(http1.Unquote(value)); a.config.IsSessionCookie(name) && a.request.table.IsOwnRoute(route) {
 				cut = 1 + balancer.CookieRouteSize
 			}
 		}

@@ -122,7 +122,7 @@ func (a *affinity) tryRouteCookie(inPath bool, _, value []byte) (more bool) {
 		return true // the same session as in the cookie, whose route says more
 	}
 	id, route := cutRoute(value)
-	ours := r.decision.View.IsOwnRoute(route)
+	ours := r.table.IsOwnRoute(route)
 	if ours && !inPath {
 		a.stripCookies = true
 	} else if ours && a.routeInTarget[1] == 0 {

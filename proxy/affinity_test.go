@@ -419,6 +419,7 @@ func TestMemberIDLikeARoute(t *testing.T) {
 	for _, cookie := range []string{"JSESSIONID=abc.replica1", cookie} {
 		s.want("cookie seen", s.get("/", cookie).cookie, "JSESSIONID=abc.replica1")
 	}
+	s.want("cut for a login service", s.router.Table().RouteSizeIn([]byte("JSESSIONID"), []byte("abc.replica1")), 0)
 	for _, cookie := range []string{"", cookie} {
 		s.want("target", s.get("/p;jsessionid=abc.replica1", cookie).uri, "/p;jsessionid=abc.replica1")
 	}
