@@ -230,10 +230,8 @@ func (u *Upstream) startServiceLocked(now int64) {
 
 // stateLocked returns the state for Status. A member is down if all its checked
 // sub-domains are.
-func (u *Upstream) stateLocked() string { return u.stateWithLocked(u.flags.Load()) }
-
-// stateWithLocked returns the state for these flags.
-func (u *Upstream) stateWithLocked(n uint64) string {
+func (u *Upstream) stateLocked() string {
+	n := u.flags.Load()
 	down := (n&checkNoResponseFlags)/flagCheckNoResponse | (n&checkFailedFlags)/flagCheckFailed
 	switch {
 	case n&drainFlags != 0:

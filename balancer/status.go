@@ -17,7 +17,6 @@ const (
 type MemberStatus struct {
 	Member          Member
 	State           string    // one of State*
-	Undrained       string    // State without a drain
 	Reason          string    // reason of the last change, for operators; empty: there was none
 	Since           time.Time // when State last changed
 	InFlight        int64
@@ -55,7 +54,7 @@ func (u *Upstream) Status(now int64) MemberStatus {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	s.State, s.Undrained = u.stateLocked(), u.stateWithLocked(n&^drainFlags)
+	s.State = u.stateLocked()
 	s.Reason = u.ejection.reasons[s.State]
 	if u.ejection.stateSince != 0 {
 		s.Since = time.Unix(0, u.ejection.stateSince)
@@ -80,6 +79,12 @@ func (c *Cluster) HealthyMembers(now int64) int {
 		}
 	}
 	return n
+}
+
+// IsFailing reports whether a member is down or ejected for this cluster, also while it drains.
+func (c *Cluster) IsFailing(u *Upstream) bool {
+	flags := u.flags.Load() & (checkNoResponseFlags | checkFailedFlags | ejectedFlags)
+	return flags != 0 && flags&u.subDomainMask(c.Config.Key.SubDomain) != 0
 }
 
 // IsClosed reports whether all members were taken out on purpose. Then it is no fault that requests find none.

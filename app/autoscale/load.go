@@ -67,8 +67,7 @@ func (f *RouterFleet) Observe(now time.Time) []Observation {
 			if s.Member.Backup {
 				continue // it only helps until there are enough others
 			}
-			m := MemberLoad{ID: s.Member.ID, Host: s.Member.Host, State: s.State, Static: s.Member.Source == balancer.SourceStatic, InFlight: s.InFlight, IsDrained: s.Drained,
-				IsFailing: s.Undrained == balancer.StateDown || s.Undrained == balancer.StateEjected}
+			m := MemberLoad{ID: s.Member.ID, Host: s.Member.Host, State: s.State, Static: s.Member.Source == balancer.SourceStatic, InFlight: s.InFlight, IsDrained: s.Drained, IsFailing: c.IsFailing(u)}
 			switch c.Config.Affinity.Mode {
 			case balancer.AffinityCookie, balancer.AffinityRoute:
 				m.Sessions, m.HasCookies = 1, true // stored at the clients, so there may be some until the end of the drain

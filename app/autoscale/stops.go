@@ -145,7 +145,7 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 				c.input.Ready-- // or another one would drain too
 			}
 		case c.scaleDownBlocked != "" && c.saved.ManualSize == nil && !st.Lost:
-			if c.input.Ready > 0 && !slices.ContainsFunc(c.members, func(m MemberLoad) bool { return m.State == balancer.StateUp }) {
+			if c.input.Ready > 0 && !m.IsFailing && !slices.ContainsFunc(c.members, func(m MemberLoad) bool { return m.State == balancer.StateUp }) {
 				s.keepMemberLocked(c, st, "no other member is up", now)
 				s.publishStateLocked()
 			}
