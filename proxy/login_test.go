@@ -104,7 +104,7 @@ func TestForwardAuth(t *testing.T) {
 			case "renew":
 				w.Header().Set("Set-Cookie", "sid=new; Path=/")
 			case "basic":
-				w.Header().Set("WWW-Authenticate", `Basic realm="git"`)
+				w.Header()["Www-Authenticate"] = []string{"Bearer", `Other a="b", Basic`}
 				w.WriteHeader(401)
 			case "two":
 				w.Header()["X-Org"] = []string{"acme", "bolt"}
@@ -137,7 +137,7 @@ func TestForwardAuth(t *testing.T) {
 	}
 	s.want("POST /a\nAccept: */*\n\nbody", "status 401")
 	s.want("POST /a\nAccept: text/html\n\nbody", "status 302")
-	s.want("GET /a?basic\nAccept: */*", "status 401", "Www-Authenticate: Basic")
+	s.want("GET /a?basic\nAccept: */*", "status 401", "Basic")
 	s.want("GET /a?basic\nAccept: text/html", "status 302")
 	for _, path := range []string{"/", "/kept"} {
 		s.want("GET "+path+"?proxy\nProxy-Authorization: Basic right", "status 200", "!right")

@@ -359,7 +359,7 @@ func (a *forwardAuth) refusal(x *Exchange, res *fasthttp.Response) *Reply {
 	contentType, _ := x.Request.Field("content-type", 0)
 	isGRPC := bytes.HasPrefix(contentType, []byte("application/grpc"))
 	switch {
-	case reply.Status == 401 && a.SignIn != "" && !isGRPC && canSignIn(x.Request, res.Header.Peek("WWW-Authenticate")):
+	case reply.Status == 401 && a.SignIn != "" && !isGRPC && canSignIn(x.Request, res.Header.PeekAll("WWW-Authenticate")):
 		reply.Status, reply.Header = 302, [][2]string{{"Location", strings.ReplaceAll(text.EscapeURL(a.SignIn, ""), "{url}", url.QueryEscape(x.urlWithoutTokens()))}}
 	case reply.Status/100 == 3 && isGRPC:
 		reply.Status = 401
@@ -387,13 +387,23 @@ func (a *forwardAuth) refusal(x *Exchange, res *fasthttp.Response) *Reply {
 //
 // A client that takes anything, as curl does, sees the redirect too. But git waits for the challenge of the service, and
 // wget would take the login page for the success of its POST.
-func canSignIn(r *http1.Request, challenge []byte) bool {
+func canSignIn(r *http1.Request, challenges [][]byte) bool {
 	mode, hasMode := r.Field("sec-fetch-mode", 0)
 	accept, _ := r.Field("accept", 0)
 	purpose, _ := r.Field("sec-purpose", 0)
-	isPlain := (len(accept) == 0 || string(accept) == "*/*") && (string(r.Method) == "GET" || string(r.Method) == "HEAD") && !beginsWithOneOf(challenge, "basic")
+	isPlain := (len(accept) == 0 || string(accept) == "*/*") && (string(r.Method) == "GET" || string(r.Method) == "HEAD") && !slices.ContainsFunc(challenges, asksForPassword)
 	return (r.WantsPage() || isPlain) && (hasMode < 0 || string(mode) == "navigate") && !bytes.HasPrefix(purpose, []byte("prefetch")) && !r.AsksForWebSocket() && !hasItem(&r.Header, "x-requested-with", "XMLHttpRequest") &&
 		!slices.ContainsFunc(r.Fields, func(f http1.Field) bool { return f.IsProxyLogin() || http1.EqualFold(f.Name, "authorization") })
+}
+
+// asksForPassword reports whether a line of WWW-Authenticate has a scheme to which programs respond by themselves.
+func asksForPassword(line []byte) bool {
+	for item := range bytes.SplitSeq(line, []byte(",")) {
+		if scheme, _, _ := bytes.Cut(http1.Trim(item), []byte(" ")); isOneOf(scheme, "basic", "digest", "negotiate", "ntlm") {
+			return true
+		}
+	}
+	return false
 }
 
 const bearerChallenge = `Bearer realm="api"`
