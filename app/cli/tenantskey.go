@@ -341,7 +341,7 @@ needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
 		} else if err == nil {
 			return nil // the order has ended the key, whatever becomes of the file
 		}
-		fmt.Fprintf(c.ErrOrStderr(), "no running Jetway was told: %v; it ends the key for good at its next start or reload, unless an older copy replaces that whole folder; then run \"jetway tenants key revoke %s\" (warning)\n", err, hash)
+		fmt.Fprintf(c.ErrOrStderr(), "no running Jetway was told: %v\nIt ends the key for good at its next start or reload, unless an older copy replaces the whole folder of the keys file; then run \"jetway tenants key revoke %s\" (warning)\n", err, hash)
 		return requireReloading(c, cl.file)
 	}
 	return c

@@ -350,7 +350,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	c.Autoscale.StateDir = c.StateDir
 	d.checkStaticMembers(c)
 	d.addListedMembers(c, clusters)
-	d.warnOfUnusedMembers(f.Services, clusters)
+	d.warnOfUnusedMembers(clusters)
 	d.checkClusters(clusters, d.at(&c.Tenants.Directory) != nil)
 	d.warnOfTenantHosts(c, clusters)
 	d.checkHostRules(c, clusters)

@@ -297,6 +297,8 @@ func TestWarnings(t *testing.T) {
 	f(app+"response_headers: {remove: Server}}}", "counts as the name of a header")
 	f(app+"cors: [https://b.test], response_headers: {Access-Control-Allow-Credentials: true}}}", "cors removes the header")
 	f(app+"domains: {app: {sub_domains: {mgt: {hosts: [admin.test], members: [10.0.0.2:80]}}}}}}", "these members get no requests")
+	f(app+"domains: {app: {members: [10.0.0.2:80]}}}}", "these members get no requests")
+	f(app+"cors: [https://b.test], response_headers: {Access-Control-Allow-Credentials: true}, domains: {app: {members: [10.0.0.1:80]}}}}", "cors removes") // and no other
 	f(app+"response_headers: {Link: a, link: b}}}", "only this last value")
 	f(app+"request_headers: {add: {X-Roles: a}}}, defaults: {request_headers: {remove: [X-Roles]}}}", "the client's value too")
 	f(app+"request_headers: {X-Client: $remote_addr, X-Price: $5}}}", "$remote_addr as this text")

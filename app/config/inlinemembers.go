@@ -132,21 +132,21 @@ func (d *decoder) addListedMembers(c *Config, clusters []clusterAt) {
 	d.warnOfRepeatedMembers(clusters)
 }
 
-// warnOfUnusedMembers finds lists that all sub-domains replace. That happens if the first sub_domains lacks worker.
-func (d *decoder) warnOfUnusedMembers(services []service, clusters []clusterAt) {
-	used := map[*string]bool{}
+// warnOfUnusedMembers finds lists that all lower levels replace. That happens if the first sub_domains lacks worker.
+func (d *decoder) warnOfUnusedMembers(clusters []clusterAt) {
+	used := map[[2]string]bool{} // by service and address
 	for i := range clusters {
-		if list := d.membersOf(&clusters[i]); len(list) > 0 {
-			used[&list[0]] = true
+		for _, address := range d.membersOf(&clusters[i]) {
+			used[[2]string{clusters[i].Service, address}] = true
 		}
 	}
-	for i := range services {
-		for j := range services[i].Domains {
-			domain := &services[i].Domains[j]
-			list := d.membersOf(&clusterAt{ClusterConfig: balancer.ClusterConfig{Service: services[i].Name, Key: balancer.ClusterID{Domain: domain.Name}},
-				levels: []*block{&services[i].Block, &domain.Block}})
-			if len(list) > 0 && !used[&list[0]] && len(domain.SubDomains) > 0 {
-				d.warn(d.at(&list[0]), "these members get no requests, because each of the sub_domains has its own", "worker: {} among the sub_domains of "+quote(domain.Name)+", or no such list")
+	for i := range clusters {
+		cl := &clusters[i]
+		for _, b := range cl.levels {
+			isUsed := func(address string) bool { return used[[2]string{cl.Service, address}] }
+			if at := d.at(&b.Members); at != nil && len(b.Members) > 0 && !slices.ContainsFunc(b.Members, isUsed) {
+				d.warn(at, "these members get no requests, because each domain or sub-domain below has its own", "worker: {} among the sub_domains, or no such list")
+				used[[2]string{cl.Service, b.Members[0]}] = true // one warning is enough
 			}
 		}
 	}

@@ -100,7 +100,11 @@ func (cs *listenAddresses) add(d *decoder, field *string) {
 	}
 	for _, c := range *cs {
 		if addressesConflict(c.address, *field) {
-			d.problem(at, fmt.Sprintf("address %s is already used by %s at line %d column %d", quote(*field), quote(c.address), c.at.Line, c.at.Column), "a different address")
+			want := "a different address"
+			if strings.HasPrefix(c.address, "[::]:") != strings.HasPrefix(*field, "[::]:") {
+				want += `; "[::]" takes IPv4 too`
+			}
+			d.problem(at, fmt.Sprintf("address %s is already used by %s at line %d column %d", quote(*field), quote(c.address), c.at.Line, c.at.Column), want)
 			return
 		}
 	}

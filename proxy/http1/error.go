@@ -31,7 +31,7 @@ func (e Error) Describe() (status int, code, text string) {
 		code, text string
 	}{
 		badRequestLine:          {400, "bad_request_line", "The request line is malformed."},
-		badTarget:               {400, "bad_target", "The request target is malformed."},
+		badTarget:               {400, "bad_target", "The request target is malformed, or names another host than Host."},
 		BadHeader:               {400, "bad_header", "A request header is malformed."},
 		badHost:                 {400, "bad_host", "The Host header is missing or malformed."},
 		badContentLength:        {400, "bad_content_length", "The Content-Length is malformed."},
