@@ -59,7 +59,12 @@ func (e *Env) IsAnybodyAway() bool { return e.isAnyAway(func(store.Balancer) boo
 
 // isAnybodyCutOff reports whether one may come back with orders that this one lacks.
 func (e *Env) isAnybodyCutOff() bool {
-	return e.isAnyAway(func(b store.Balancer) bool { return b.End == 0 || b.End == store.Lost && b.Pod == "" }) || e.isAnySiteAway() || e.Store.IsBehind()
+	return e.isAnyAway(func(b store.Balancer) bool { return b.End == 0 || b.End == store.Lost && b.Pod == "" }) || e.isAnySiteAway() || e.Store.IsBehind() || e.hasYetToMeet()
+}
+
+// hasYetToMeet reports whether this one is new and misses a configured address. Its list then lacks those who are away.
+func (e *Env) hasYetToMeet() bool {
+	return !e.Store.Joined() && slices.ContainsFunc(e.Store.Standings(), func(s store.Standing) bool { return s.IsConfigured && !s.IsConnected })
 }
 
 func (e *Env) isAnySiteAway() bool {

@@ -326,3 +326,16 @@ func TestNamesakeHidesNobodyWhoIsAway(t *testing.T) {
 		}
 	})
 }
+
+func TestNewFolderMissesThoseItHasNotMet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _, _ := cutOffPair(t)
+		w.Crash(w.Hosts[0])
+		w.Crash(w.Hosts[1])
+		c := w.Start(w.Add("c", "", "a", "b")).Value.(*Call)
+		time.Sleep(10 * time.Second)
+		if _, err := runRoute(c, "DELETE /tokens/{name}", "name=t"); err == nil || !strings.Contains(err.Error(), "away can have it") {
+			t.Error(err)
+		}
+	})
+}
