@@ -101,12 +101,20 @@ func (q *Queue) distribute(ctx context.Context, keys []string, senders []*sender
 	}
 }
 
+// Events that have timed out get a lane of their own, so that no other waits for those that always hang.
+const (
+	usual = iota
+	late
+	lanes
+)
+
 // delivery is an event that a receiver lacks.
 type delivery struct {
 	key     string
 	index   int
 	at      int64 // when it was queued, or after a failure when it is due; in Unix milliseconds
 	isUsage bool
+	lane    int
 	backoff *loop.Backoff // nil: it has not failed
 }
 
@@ -124,9 +132,9 @@ type sender struct {
 	results chan result
 
 	fresh     [2][]delivery // not tried yet; usage is in the second, so that a warning never waits for it
-	retries   [2]byTime     // those that have timed out are in the second, so that no other waits for events that always hang
-	running   int
-	parallel  float64   // limit of running; a receiver with few workers still works on what has timed out, and would never catch up
+	retries   [lanes]byTime
+	running   [lanes]int
+	parallel  float64   // limit of each lane; a receiver with few workers still works on what has timed out, and would never catch up
 	failures  int       // in a row
 	notBefore time.Time // of the next attempt
 	slowedAt  time.Time // when the last pause of paceUnavailable began
@@ -163,7 +171,7 @@ func (s *sender) run(ctx context.Context) {
 		}
 	}
 	defer time.AfterFunc(stopTimeout, cutOff).Stop()
-	for ; s.running > 0; s.running-- {
+	for range s.running[usual] + s.running[late] {
 		if r := <-s.results; r.failure == "" {
 			s.succeed(r)
 		}
@@ -175,23 +183,19 @@ func (s *sender) run(ctx context.Context) {
 
 // beginAttempts begins all that are due, and returns how long it takes until the next is.
 func (s *sender) beginAttempts(ctx context.Context) (wait time.Duration) {
-	for s.running < int(s.parallel) {
+	for s.running[usual]+s.running[late] < parallelMax {
 		if wait := time.Until(s.notBefore); wait > 0 {
 			return wait
 		}
-		var d delivery
-		if i := slices.IndexFunc(s.fresh[:], func(list []delivery) bool { return len(list) > 0 }); i >= 0 {
-			if d, s.fresh[i] = s.fresh[i][0], s.fresh[i][1:]; len(s.fresh[i]) == 0 {
-				s.fresh[i] = nil
-			}
-		} else if d, wait = s.nextRetry(); wait > 0 {
+		d, wait := s.next()
+		if wait > 0 {
 			return wait
 		}
 		b := parseBatch(s.queue.table.Get(d.key).Value)
 		if b.lacking(s.receiver)>>d.index&1 == 0 { // another leader has delivered it, or it has expired
 			continue
 		}
-		if s.running++; s.failures >= failuresToSlowDown {
+		if s.running[d.lane]++; s.failures >= failuresToSlowDown {
 			s.notBefore = time.Now().Add(paceRefused)
 		}
 		go func() {
@@ -202,28 +206,38 @@ func (s *sender) beginAttempts(ctx context.Context) (wait time.Duration) {
 	return time.Hour
 }
 
-// nextRetry takes one that is due, or returns how long that takes.
-func (s *sender) nextRetry() (d delivery, wait time.Duration) {
+// next takes a delivery that can begin, or returns how long that takes.
+func (s *sender) next() (d delivery, wait time.Duration) {
+	hasRoom := func(lane int) bool { return s.running[lane] < int(s.parallel) }
+	if i := slices.IndexFunc(s.fresh[:], func(list []delivery) bool { return len(list) > 0 }); i >= 0 && hasRoom(usual) {
+		if d, s.fresh[i] = s.fresh[i][0], s.fresh[i][1:]; len(s.fresh[i]) == 0 {
+			s.fresh[i] = nil
+		}
+		return d, 0
+	} else if i >= 0 { // no retry comes before it
+		return d, time.Hour
+	}
 	wait = time.Hour
-	for i, list := range s.retries {
+	for lane, list := range s.retries {
 		if len(list) == 0 {
-			s.retries[i] = nil
-		} else if wait = min(wait, time.Until(time.UnixMilli(list[0].at))); wait <= 0 {
-			return heap.Pop(&s.retries[i]).(delivery), 0
+			s.retries[lane] = nil
+		} else if hasRoom(lane) {
+			if wait = min(wait, time.Until(time.UnixMilli(list[0].at))); wait <= 0 {
+				return heap.Pop(&s.retries[lane]).(delivery), 0
+			}
 		}
 	}
 	return d, wait
 }
 
 func (s *sender) finish(r result) {
-	if s.running--; r.failure == "" {
+	if s.running[r.lane]--; r.failure == "" {
 		s.succeed(r)
 		return
 	}
 	s.queue.noteAttempt(s.receiver, &r)
-	retries := &s.retries[0]
-	if s.failures++; r.isLate {
-		s.parallel, retries = max(s.parallel/2, 1), &s.retries[1]
+	if s.failures, r.lane = s.failures+1, usual; r.isLate {
+		s.parallel, r.lane = max(s.parallel/2, 1), late
 	}
 	r.backoff = cmp.Or(r.backoff, &loop.Backoff{First: retryFirst})
 	if r.backoff.Max = retryMaxRefused; r.isUnavailable {
@@ -237,7 +251,7 @@ func (s *sender) finish(r result) {
 		}
 	}
 	r.at = time.Now().Add(max(r.backoff.Next(), r.retryAfter)).UnixMilli() + 1
-	heap.Push(retries, r.delivery)
+	heap.Push(&s.retries[r.lane], r.delivery)
 }
 
 func (s *sender) succeed(r result) {
