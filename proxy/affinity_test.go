@@ -471,6 +471,8 @@ func FuzzCookiesForMember(f *testing.F) {
 		fl := &http1.Field{Name: []byte("Cookie"), Value: http1.Trim(b), Line: append(append([]byte("Cookie: "), b...), "\r\n"...)}
 		for _, mode := range []balancer.AffinityMode{balancer.AffinityCookie, balancer.AffinityLearn, balancer.AffinityRoute} {
 			a := affinity{sessionState: sessionState{config: &balancer.Affinity{Mode: mode, Cookies: []string{"JSESSIONID"}, Cookie: balancer.StickyCookie{Name: "JETWAY"}}}}
+			a.request = &request{}
+			a.request.table = &balancer.Table{}
 			out, changed := a.appendCookiesForMember(nil, fl)
 			if !changed {
 				out = fl.Line
