@@ -8,7 +8,7 @@ import (
 // This file finds the changes of a configuration that can end orders. Only for these is it worth comparing the routes, see renames.go.
 
 // Successors returns the services of old whose orders next can end, each with the services that must then do the same for a tenant:
-//   - A service is gone, and another one has one of its host patterns, or one that is new or has a new pattern has one of its domains.
+//   - A service is gone, and another one has one of its host patterns, or is on its servers with a new name or pattern.
 //   - It is gone or has left its servers, and another one has got them.
 //   - Its name stays, and another service has one of its patterns, on its servers or because it has kept none.
 //   - Another service on its servers has a new pattern, which takes some of its requests, or a wider one in place of one that is gone.
@@ -56,8 +56,8 @@ func Successors(old, next *Config) map[string][]string {
 				}
 			}
 		}
-		for other, is := range after.services {
-			if was.sharesServers(is) && is.hasPatternBeside(before) {
+		for other := range after.onServersOf(was) {
+			if after.services[other].hasPatternBeside(before) {
 				add(name, other)
 			}
 		}
@@ -80,8 +80,8 @@ func heirsOf(service string, before, after configParts) (heirs []string) {
 	if was == nil || now != nil && was.sharesServers(now) {
 		return nil
 	}
-	for name, other := range after.services {
-		if earlier := before.services[name]; was.sharesServers(other) && (earlier == nil || !was.sharesServers(earlier)) {
+	for name := range after.onServersOf(was) {
+		if earlier := before.services[name]; earlier == nil || !was.sharesServers(earlier) {
 			heirs = append(heirs, name)
 		}
 	}
@@ -123,6 +123,24 @@ type configParts struct {
 	services map[string]*serviceParts
 	byHost   map[string][]string
 	byPool   map[ClusterID][]string
+	byMember map[string][]string
+}
+
+// onServersOf returns the services that share servers with one of another configuration.
+func (all configParts) onServersOf(s *serviceParts) map[string]bool {
+	found := map[string]bool{}
+	add := func(services []string) {
+		for _, name := range services {
+			found[name] = true
+		}
+	}
+	for pool := range s.pools {
+		add(all.byPool[pool])
+	}
+	for member := range s.members {
+		add(all.byMember[member])
+	}
+	return found
 }
 
 // widerThan returns the pattern that has the requests of one that does not exist; empty: none has them, or it does exist.
@@ -146,7 +164,7 @@ func (all configParts) widerThan(pattern string) string {
 }
 
 func partsOf(cfg *Config) configParts {
-	all := configParts{map[string]*serviceParts{}, map[string][]string{}, map[ClusterID][]string{}}
+	all := configParts{map[string]*serviceParts{}, map[string][]string{}, map[ClusterID][]string{}, map[string][]string{}}
 	for i := range cfg.Clusters {
 		c := &cfg.Clusters[i]
 		s := all.services[c.Service]
@@ -163,7 +181,9 @@ func partsOf(cfg *Config) configParts {
 			}
 		}
 		for sum := range strings.FieldsSeq(cfg.Members[c.Key.Domain]) {
-			s.members[sum] = true
+			if !s.members[sum] {
+				s.members[sum], all.byMember[sum] = true, append(all.byMember[sum], c.Service)
+			}
 		}
 		if pool := c.Key.Pool(); c.HasDomain() {
 			s.pools[pool], all.byPool[pool] = true, append(all.byPool[pool], c.Service)
