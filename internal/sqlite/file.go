@@ -34,7 +34,7 @@ const (
 
 var (
 	errDamaged  = errors.New("the file is damaged")
-	errChanging = errors.New("another program is changing it, or has crashed while it did; if this lasts, open the file once with sqlite3")
+	errChanging = errors.New("another program is changing or locking it, or has crashed while it did; after a crash, open the file once with sqlite3")
 )
 
 // File is a database while Read runs.
@@ -51,7 +51,7 @@ type File struct {
 // again, which must then forget what it has read before.
 func Read(path string, read func(*File) error) error {
 	err := errChanging
-	for i := 0; i < attemptsMax && err == errChanging; i++ {
+	for i := 0; i < attemptsMax && errors.Is(err, errChanging); i++ {
 		time.Sleep(time.Duration(i) * attemptPause)
 		before := stampOfPages(path)
 		if err = readOnce(path, read); stampOfPages(path) != before {
@@ -102,13 +102,35 @@ func beside(path, suffix string) string {
 	return path + suffix
 }
 
-// start returns the first bytes of a file, and zeros for those that it does not have.
-func start(path string) (b [indexHeaderSize]byte) {
-	if f, err := os.Open(path); err == nil {
-		io.ReadFull(f, b[:])
-		f.Close()
-	}
+// start returns the first bytes of a file, and zeros for those that it does not have or that cannot be read.
+func start(path string) [indexHeaderSize]byte {
+	b, _ := readStart(path)
 	return b
+}
+
+func readStart(path string) (b [indexHeaderSize]byte, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return b, err
+	}
+	defer f.Close()
+	_, err = io.ReadFull(f, b[:])
+	return b, ignoreEnd(err)
+}
+
+// checkJournal returns errChanging unless the journal shows that no transaction is open. It has the group of the
+// program that writes, so it can be closed to those who may read the database.
+func checkJournal(path string) error {
+	if info, err := os.Stat(path); err != nil || info.Size() == 0 {
+		return nil
+	}
+	switch b, err := readStart(path); {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%w; Jetway must be able to read its journal too: %w", errChanging, err)
+	case b[0] != 0:
+		return errChanging
+	}
+	return nil
 }
 
 func readOnce(path string, read func(*File) error) error {
@@ -119,8 +141,8 @@ func readOnce(path string, read func(*File) error) error {
 	if !info.Mode().IsRegular() { // opening a pipe could block for ever
 		return errors.New("it is not a regular file")
 	}
-	if start(beside(path, "-journal"))[0] != 0 { // a transaction has not ended
-		return errChanging
+	if err := checkJournal(beside(path, "-journal")); err != nil {
+		return err
 	}
 	f := &File{inLog: map[uint32]int64{}}
 	if f.main, err = os.Open(path); err != nil {

@@ -115,6 +115,8 @@ func TestRefusals(t *testing.T) {
 	f("CREATE TABLE u (id);", "no such table: T")
 	f("CREATE TABLE t (id);", "no stored column name")
 	f("CREATE VIEW t AS SELECT 1;", "is a view")
+	f("CREATE TABLE t (id, name, n, late, PRIMARY KEY (name, name COLLATE NOCASE)) WITHOUT ROWID;", "a column twice")
+	f("CREATE TABLE t (id, name, n, late);\n.system mkdir a.db-journal; touch a.db-journal/x", "read its journal") // root can read any file
 	f(".system echo name,id > a.db", "no SQLite database")
 	f("CREATE TABLE t (id, name, n, late);\n.system truncate -s 4096 a.db", "damaged")
 }
@@ -198,6 +200,15 @@ func TestWriterInTransaction(t *testing.T) {
 	f("PRAGMA locking_mode=exclusive; UPDATE t SET n = 1; UPDATE t SET n = 0;", nil)
 	f("PRAGMA locking_mode=exclusive; UPDATE t SET n = 1; UPDATE t SET n = 0;\n.system touch -d 2020-01-01T00:00:00.0 a.db-journal; touch -d 2020-01-01T00:00:00.1 a.db", nil) // as after VACUUM
 	f("PRAGMA locking_mode=exclusive; PRAGMA journal_mode=wal; UPDATE t SET n = 1; UPDATE t SET n = 0;", nil)
+}
+
+func TestGeneratedColumns(t *testing.T) {
+	db := filepath.Join(t.TempDir(), "a.db")
+	want := sqlite3(t, db, `PRAGMA synchronous=off; CREATE TABLE t (stored DEFAULT 8, half AS (stored / 2), id, n AS (stored + 1) STORED, name, late);
+		INSERT INTO t (id, name, late) VALUES (7, 'a', 3); SELECT id, name, n, late FROM t;`)
+	if got, err := rows(db); err != nil || !slices.Equal(got, want) {
+		t.Errorf("%q, %v; want %q", got, err, want)
+	}
 }
 
 func TestOddDefinitions(t *testing.T) {

@@ -35,8 +35,8 @@ func (f *File) Table(name string) (t *Table, err error) {
 			return nil
 		}
 		root, _ := strconv.ParseUint(row[3].Text, 10, 32)
-		if t = (&Table{f, name, uint32(root), parseColumns(row[4].Text)}); root == 0 {
-			return fmt.Errorf("%s is a view or a virtual table; expected an ordinary table", name)
+		if t = (&Table{f, name, uint32(root), parseColumns(row[4].Text)}); root == 0 || t.columns == nil {
+			return fmt.Errorf("%s is a view or a virtual table, or its key names a column twice; expected an ordinary table", name)
 		}
 		return nil
 	}}
@@ -114,13 +114,16 @@ func parseColumns(sql string) (columns []column) {
 					key = append(key, unquote(words[i]))
 				}
 			}
-		case !isGenerated(words) || slices.Contains(words[1:], "STORED"):
+		case !isGenerated(words) || isStored(words):
 			if columns = append(columns, column{name: unquote(words[0]), words: words[1:]}); isPrimary {
 				key = []string{unquote(words[0])}
 			}
 		}
 	}
 	if slices.Contains(end, "ROWID") { // the key comes first
+		if len(slices.Compact(slices.Sorted(slices.Values(key)))) < len(key) { // whether rows have such a column twice depends on its collations
+			return nil
+		}
 		place := func(c column) uint { return uint(slices.Index(key, c.name)) } // -1 becomes the greatest
 		slices.SortStableFunc(columns, func(a, b column) int { return cmp.Compare(place(a), place(b)) })
 		return columns
@@ -140,6 +143,9 @@ func isInteger(words []string) bool {
 
 // isGenerated reports whether the definition of a column has "AS (". In a CAST, a type follows AS.
 func isGenerated(words []string) bool { return strings.Contains(strings.Join(words, " "), " AS ( ") }
+
+// isStored reports whether STORED follows the expression of a generated column. Elsewhere it can be a name.
+func isStored(words []string) bool { return after(outsideParentheses(words[1:]), "AS") == "STORED" }
 
 // splitStatement returns the words between the commas of the first parentheses, and those after them.
 func splitStatement(sql string) (parts [][]string, end []string) {

@@ -248,7 +248,7 @@ func parseEntry(name string, body []byte) (tenant.Entry, error) {
 	if err := e.SetID(id); err != nil {
 		return tenant.Entry{}, invalidResponse("%v", err)
 	}
-	if a.Name != nil && !strings.EqualFold(*a.Name, name) {
+	if a.Name != nil && (len(*a.Name) != len(name) || !strings.EqualFold(*a.Name, name)) { // the sign for Kelvin is no k
 		return tenant.Entry{}, invalidResponse("its name is not the one that was looked up; expected that one, or no field \"name\"")
 	}
 	return e, nil

@@ -115,8 +115,8 @@ func (s *sqliteSource) read(f *sqlite.File) error {
 	ignoresCase := table.IgnoresCase(s.columns[0])
 	return table.Rows(s.columns, func(v []sqlite.Value) error {
 		e := tenant.Entry{Name: v[0].Text}
-		if ignoresCase {
-			e.Name = strings.ToLower(e.Name)
+		if name, isName := tenant.CleanName(e.Name); ignoresCase && isName { // NOCASE knows only ASCII
+			e.Name = name
 		}
 		err := idColumn{&e}.Scan([]byte(v[1].Text))
 		if err == nil && len(v) > 2 && !v[2].Null {

@@ -40,7 +40,8 @@ func TestSQLite(t *testing.T) {
 	}
 	f("a.com", 0, false, os.ErrNotExist)
 	run("sqlite3", db, `CREATE TABLE UM_TENANT (UM_ID INTEGER PRIMARY KEY, UM_DOMAIN_NAME VARCHAR(255) COLLATE NOCASE, UM_ACTIVE BOOLEAN DEFAULT FALSE);
-		INSERT INTO UM_TENANT VALUES (1, 'A.com', 1), (2, 'b.com', 0), (3, 'c.com', NULL), (4, 'twice', 1), (5, 'twice', 1), (6, 'odd', 'perhaps'), (20, 'two', 2)`)
+		INSERT INTO UM_TENANT VALUES (1, 'A.com', 1), (2, 'b.com', 0), (3, 'c.com', NULL), (4, 'twice', 1), (5, 'twice', 1), (6, 'odd', 'perhaps'), (20, 'two', 2), (21, 'İzmir', 1)`)
+	f("izmir", 0, false, tenant.ErrNotFound)
 	f("two", 20, false, nil)
 	f("a.com", 1, false, nil)
 	f("b.com", 2, true, nil)
