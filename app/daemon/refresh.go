@@ -99,20 +99,26 @@ func (r *reloader) catchUp() error {
 		time.Sleep(wait)
 		r.mu.Lock()
 	}
-	return errors.New("its configuration is still being written")
+	return errors.New("its files are still being written")
 }
 
-// How long a configuration must be unchanged, and how often catchUp waits for that.
+// How long a file must be unchanged, and how often catchUp waits for that.
 const restTime, restsMax = time.Second, 5
 
-// missingRestLocked returns how much longer a changed configuration must rest. Its first half can be valid, and lack a login.
-func (r *reloader) missingRestLocked() time.Duration {
-	file := r.current.Load().File
-	info, err := os.Stat(file)
-	if err != nil || time.Now().Before(info.ModTime()) || !r.files.Changed([]string{file}) {
-		return 0
+// missingRestLocked returns how much longer changed files must rest. The first half of one can be valid, and lack a login or
+// tenants. Commands replace the tenants file by renaming, and need not wait.
+func (r *reloader) missingRestLocked() (wait time.Duration) {
+	cfg := r.current.Load()
+	unsure := r.files.Overwritten(cfg.AllFiles())
+	if r.files.Changed([]string{cfg.File}) { // editors move the old file away, and then write a new one
+		unsure = append(unsure, cfg.File)
 	}
-	return max(restTime-time.Since(info.ModTime()), 0)
+	for _, file := range unsure {
+		if info, err := os.Stat(file); err == nil && !time.Now().Before(info.ModTime()) {
+			wait = max(wait, restTime-time.Since(info.ModTime()))
+		}
+	}
+	return wait
 }
 
 func (r *reloader) catchUpLocked() error {

@@ -333,6 +333,32 @@ func TestCatchUpAwaitsWholeConfiguration(t *testing.T) {
 	})
 }
 
+func TestCatchUpAwaitsWholeTenantsFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, done := newReloadFixture(t), make(chan error)
+		write := func(name, text string) string {
+			r.write(name, text)
+			path := filepath.Join(filepath.Dir(r.path), name)
+			if err := os.Chtimes(path, time.Now(), time.Now()); err != nil {
+				t.Fatal(err)
+			}
+			return path
+		}
+		path := write("tenants.csv", "jet.com,42\n")
+		go func() { done <- r.catchUp() }()
+		time.Sleep(restTime / 2)
+		write("tenants.csv", "jet.com,42\nacme.com,7\n")
+		if err := <-done; err != nil || r.server.committed != 1 || r.lb.router.Table().Tenants().WhoHas("acme.com").ID != 7 {
+			t.Errorf("%d reloads, %v", r.server.committed, err)
+		}
+		began := time.Now()
+		os.Rename(write("whole.csv", "jet.com,42\nacme.com,7\nzed.com,8\n"), path)
+		if err := r.catchUp(); err != nil || r.server.committed != 2 || time.Since(began) > 0 {
+			t.Errorf("a replaced file: %d reloads after %s, %v", r.server.committed, time.Since(began), err)
+		}
+	})
+}
+
 // TestLargeChangeWaits: a changed file that removes a domain or moves many hosts
 // or tenants is applied only by an operator.
 func TestLargeChangeWaits(t *testing.T) {

@@ -54,6 +54,14 @@ func (w *Watcher) Changed(files []string) bool {
 	return slices.ContainsFunc(files, func(f string) bool { return w.loaded[f] != w.stat(f) })
 }
 
+// Overwritten returns the files that have changed in place since the last load. Unlike one that was renamed to its name, such a file can be unfinished.
+func (w *Watcher) Overwritten(files []string) []string {
+	return slices.DeleteFunc(slices.Clone(files), func(f string) bool {
+		now := w.stat(f)
+		return now == w.loaded[f] || now.inode != w.loaded[f].inode
+	})
+}
+
 // Swapped reports whether several of the files have been replaced since RecordBeforeLoad, as by a new link to their folder. The
 // load can then have read a mix that has never existed.
 func (w *Watcher) Swapped(files []string) bool {
