@@ -15,6 +15,9 @@ import (
 const (
 	parallelMax = 16 // attempts for one receiver
 
+	// slowGrowth is how much less a slow success raises sender.parallel, because one worker would have no time for a second event.
+	slowGrowth = 8
+
 	// An event that has failed waits, and twice as long each time. The others go on.
 	retryFirst          = time.Second
 	retryMaxRefused     = 15 * time.Minute
@@ -121,7 +124,8 @@ type delivery struct {
 type result struct {
 	delivery
 	outcome
-	id string
+	id   string
+	took time.Duration
 }
 
 // sender delivers to one receiver. Only run uses its fields.
@@ -135,6 +139,7 @@ type sender struct {
 	retries   [lanes]byTime
 	running   [lanes]int
 	parallel  float64   // limit of each lane; a receiver with few workers still works on what has timed out, and would never catch up
+	isCrowded bool      // the limit is for both lanes together, because they may hinder each other
 	failures  int       // in a row
 	notBefore time.Time // of the next attempt
 	slowedAt  time.Time // when the last pause of paceUnavailable began
@@ -200,7 +205,9 @@ func (s *sender) beginAttempts(ctx context.Context) (wait time.Duration) {
 		}
 		go func() {
 			id, body := b.event(d.index)
-			s.results <- result{d, s.post(ctx, b.eventType, id, body), id}
+			began := time.Now()
+			outcome := s.post(ctx, b.eventType, id, body)
+			s.results <- result{d, outcome, id, time.Since(began)}
 		}()
 	}
 	return time.Hour
@@ -208,7 +215,9 @@ func (s *sender) beginAttempts(ctx context.Context) (wait time.Duration) {
 
 // next takes a delivery that can begin, or returns how long that takes.
 func (s *sender) next() (d delivery, wait time.Duration) {
-	hasRoom := func(lane int) bool { return s.running[lane] < int(s.parallel) }
+	hasRoom := func(lane int) bool {
+		return s.running[lane] < int(s.parallel) && (s.running[usual]+s.running[late] < int(s.parallel) || !s.isCrowded)
+	}
 	if i := slices.IndexFunc(s.fresh[:], func(list []delivery) bool { return len(list) > 0 }); i >= 0 && hasRoom(usual) {
 		if d, s.fresh[i] = s.fresh[i][0], s.fresh[i][1:]; len(s.fresh[i]) == 0 {
 			s.fresh[i] = nil
@@ -236,6 +245,7 @@ func (s *sender) finish(r result) {
 		return
 	}
 	s.queue.noteAttempt(s.receiver, &r)
+	s.isCrowded = s.isCrowded || r.isLate && r.lane == usual && s.running[late] > 0
 	if s.failures, r.lane = s.failures+1, usual; r.isLate {
 		s.parallel, r.lane = max(s.parallel/2, 1), late
 	}
@@ -256,7 +266,11 @@ func (s *sender) finish(r result) {
 
 func (s *sender) succeed(r result) {
 	s.queue.noteAttempt(s.receiver, &r)
-	s.parallel = min(s.parallel+1/s.parallel, parallelMax)
+	growth := 1 / s.parallel
+	if s.isCrowded = r.took > s.Timeout/2; s.isCrowded {
+		growth /= slowGrowth
+	}
+	s.parallel = min(s.parallel+growth, parallelMax)
 	if s.failures = 0; r.isUsage {
 		s.delivered[r.key] |= 1 << r.index
 	} else {

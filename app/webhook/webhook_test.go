@@ -389,6 +389,29 @@ func TestReceiverWithOneWorker(t *testing.T) {
 	}
 }
 
+// TestSlowReceiverCatchesUp: it needs most of the timeout for each event, and new ones take half of its time.
+func TestSlowReceiverCatchesUp(t *testing.T) {
+	for _, each := range []time.Duration{6 * time.Second, 7 * time.Second, 8 * time.Second, 10 * time.Second, 12 * time.Second, 13 * time.Second} {
+		for _, burst := range []int{3, 8} {
+			synctest.Test(t, func(t *testing.T) {
+				const events = 100
+				w := &oneWorker{each: each}
+				p := begin(t, &w.network, "")
+				p.transport = w
+				p.reload(t, to("a"))
+				for i := range events {
+					if p.Announce(fact(i)); i+1 >= burst {
+						wait(2 * each)
+					}
+				}
+				if got := len(w.delivered("a")); got != events {
+					t.Errorf("%d of %d delivered, with %s for each and %d at once", got, events, each, burst)
+				}
+			})
+		}
+	}
+}
+
 func TestHangingEventsDelayNoRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{respond: always(-1)}
