@@ -80,6 +80,44 @@ func TestAccessLogOfOtherEnds(t *testing.T) {
 	}
 }
 
+func TestAccessLogOfEarlyEnds(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "access.log")
+	p := startProxy(t, func(c *Config) { c.AccessLog = accesslog.Config{Path: path, Format: accesslog.JSON} }, startMember(t, func(c net.Conn) { c.Close() }))
+	type line struct {
+		Method, Target, Host string
+		BytesIn              int `json:"bytes_in"`
+	}
+	seen := 0
+	f := func(request, method, target, host string) (got line) {
+		t.Helper()
+		c := dial(t, p.address)
+		io.WriteString(c, request)
+		c.(*net.TCPConn).CloseWrite()
+		defer c.Close()
+		seen++
+		harness.Eventually(t, "a line", func() bool {
+			b, _ := os.ReadFile(path)
+			lines := strings.Split(string(b), "\n")
+			return len(lines) > seen && json.Unmarshal([]byte(lines[seen-1]), &got) == nil
+		})
+		if got.Method != method || !strings.HasPrefix(got.Target, target) || got.Host != host {
+			t.Errorf("%.40q is logged as %.40v", request, got)
+		}
+		return got
+	}
+	long := strings.Repeat("x", 40000)
+	f("GET /big HTTP/1.1\r\nhost: A.test:80\r\nCookie: "+long+"\r\n\r\n", "GET", "/big", "a.test")
+	f("PUT /"+long, "PUT", "/xxx", "")
+	f("GET /bad HTTP/1.1\r\nA b: c\r\nHost: a.test\r\n\r\n", "GET", "/bad", "a.test")
+	f("GET /half HTTP/1.1\r\nHost: a.te", "GET", "/half", "")
+	f("GET /none HTTP/1.1\r\n\r\nHost: body.test\r\n", "GET", "/none", "")
+	upload := "POST /cut HTTP/1.1\r\nHost: a.test\r\nContent-Length: 60000\r\n\r\n" + long
+	if got := f(upload, "POST", "/cut", "a.test"); got.BytesIn != len(upload) {
+		t.Errorf("%d of %d bytes are logged", got.BytesIn, len(upload))
+	}
+}
+
 // TestHalfHeaders: a client that sends only a part of its headers gets a response
 // when their time is over, also while Jetway stops. The line of the access log
 // says what has arrived, and that Jetway has waited.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"jetway/proxy/accesslog"
+	"jetway/proxy/http1"
 )
 
 // phase is the last step that a request reached.
@@ -80,6 +81,9 @@ func (x *exchange) record() {
 		BytesFromClient: int64(r.headBytes) + r.body.Received, BytesToClient: x.response.bytes,
 		Status: x.response.status, Phase: r.phase.String(), EndedBy: end.endedBy(), Reason: r.describe(end).code, BrokenRule: a.brokenRule,
 	}
+	if a := r.refused; a != nil {
+		x.outcome.Method, x.outcome.Target, x.outcome.Host = a.method, a.target, a.host
+	}
 	if r.trace.settings != nil {
 		x.outcome.TraceID = r.trace.Trace[:]
 	}
@@ -96,6 +100,16 @@ func (x *exchange) record() {
 	}
 	if tellsFilters {
 		r.filters.RunDone(x.outcome)
+	}
+}
+
+// asked is what the access log says of a request with invalid or incomplete headers. Nothing else may rely on it.
+type asked struct{ method, target, host []byte }
+
+func (r *request) describeRefused() {
+	if len(r.head.Host) == 0 && r.config.accessLog != nil {
+		r.refused = new(asked)
+		r.refused.method, r.refused.target, r.refused.host = http1.Describe(r.sentHead)
 	}
 }
 

@@ -36,6 +36,7 @@ type requestFacts struct {
 	generatedID [32]byte // request ID in hexadecimal
 	headBytes   int      // size of the request line and headers
 	sentHead    []byte   // these
+	refused     *asked   // nil unless Parse has not come as far as the host
 	dryRun      bool     // for explain: read sessions, change nothing
 
 	forwarding   http1.Forwarding
@@ -334,6 +335,7 @@ func (r *request) awaitShortBody() fault {
 		case c.closedBy() != noFault:
 			return c.closedBy()
 		case !tcp.TimedOut(err), by == r.endBy:
+			r.nextPiece(c.in.Len()) // what has arrived counts
 			return c.readFault(err)
 		default: // the member gets the rest as it arrives
 			c.stream.ReadInterrupted()

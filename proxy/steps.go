@@ -70,6 +70,7 @@ func (x *exchange) parse(head []byte, f fault) fault {
 		x.findGRPCCall() // also after a fault, which the client must understand
 	}
 	if f != noFault {
+		r.describeRefused()
 		return f
 	}
 	if r.head.RawHost == nil {

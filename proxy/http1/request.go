@@ -131,6 +131,28 @@ func (r *Request) Parse(b []byte, rules *Rules) (err Error) {
 	return r.checkFraming()
 }
 
+// Describe returns copies of what the headers of a refused request seem to ask for. They can be incomplete or invalid, so this is only for logs.
+func Describe(b []byte) (method, target, host []byte) {
+	const targetMax = 4096
+	line, rest, _ := bytes.Cut(b, []byte("\n"))
+	if method, _, _, _ = parseRequestLine(line); method == nil {
+		return nil, nil, nil
+	}
+	target, _, _ = bytes.Cut(bytes.TrimSuffix(line[len(method)+1:], []byte("\r")), []byte(" "))
+	for line := range bytes.Lines(rest) {
+		name, value, _ := bytes.Cut(line, []byte(":"))
+		if value, isWhole := bytes.CutSuffix(value, []byte("\r\n")); isWhole && EqualFold(name, "host") {
+			if r := new(Request); r.setHost(Trim(value)) {
+				host = r.Host
+			}
+			break
+		} else if string(line) == "\r\n" {
+			break
+		}
+	}
+	return bytes.Clone(method), bytes.Clone(target[:min(len(target), targetMax)]), host
+}
+
 // parseRequestLine reads method SP target SP version (RFC 9112, 3).
 func parseRequestLine(line []byte) (method, target []byte, http10 bool, err Error) {
 	i := bytes.IndexByte(line, ' ')
