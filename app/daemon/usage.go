@@ -13,7 +13,7 @@ import (
 func (lb *loadBalancer) newUsage(cfg *config.Config) {
 	lb.usage = usage.New(usage.Options{Meter: lb.server.Meter(), Peers: lb.mesh, Store: lb.orders.Store, FindTenant: lb.findTenant, FindPlan: lb.findPlan, Webhooks: lb.webhooks, Site: lb.orders.site,
 		DeletedAt: lb.orders.book.LastDeletedAt, NextLoss: lb.orders.book.NextLoss, PlanName: lb.planName, TextID: lb.tenants.plans.TextID, PlanOfToday: lb.planOfToday,
-		SignedUpAt: lb.orders.Stored.SignedUpAt, Name: cfg.Name, Node: lb.node, StateDir: cfg.StateDir, IsReadOnly: cfg.StateDir == "" && hasUsage(lb.stateDir),
+		SignedUpAt: lb.orders.Stored.SignedUpAt, StoredName: lb.orders.StoredName, Name: cfg.Name, Node: lb.node, StateDir: cfg.StateDir, IsReadOnly: cfg.StateDir == "" && hasUsage(lb.stateDir),
 		Replaced: lb.replaced, Log: lb.log})
 	lb.usage.Meter.WhoHas, lb.usage.Meter.IsPast = lb.orders.whoHas, lb.orders.isPast
 	lb.configureUsage(cfg)

@@ -56,6 +56,7 @@ type Options struct {
 	PlanName    func(name string, number uint8) string
 	PlanOfToday func(name string) string
 	SignedUpAt  func(tenant.ID) int64                                 // see stored.Directory.SignedUpAt; may be nil
+	StoredName  func(tenant.ID) string                                // see order.Env.StoredName; may be nil
 	NextLoss    func(name string, from int64) (tenant.LostName, bool) // see orders.Book.NextLoss; may be nil
 	// FindPlan is FindTenant with the quotas themselves.
 	FindPlan   func(name string) (tenant.Who, *tenant.Plan)

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -102,8 +103,13 @@ type reachedQuota struct {
 }
 
 func (k *Keeper) announceThresholds(account string) {
-	name := holderOf(account).name
+	h := holderOf(account)
+	name := h.name
 	who, plan := k.FindPlan(name)
+	if h.who.ID > 0 && who.ID != h.who.ID && k.StoredName != nil { // a rename can have come during its last request
+		name = cmp.Or(k.StoredName(h.who.ID), name)
+		who, plan = k.FindPlan(name)
+	}
 	if !plan.HasQuota() {
 		return
 	}

@@ -137,6 +137,20 @@ func TestThresholdsOfPeers(t *testing.T) {
 	})
 }
 
+func TestThresholdsOfRenamedTenant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.QuotaReached, func(o *Options) {
+			o.StoredName = func(id tenant.ID) string { return map[tenant.ID]string{1: "volt"}[id] }
+		})
+		a.ids.Store("volt", tenant.ID(1))
+		a.ids.Store("bolt", tenant.ID(1))
+		a.expect(t, 3*time.Second)
+		a.serve("bolt", 80)
+		a.ids.Store("bolt", tenant.ID(2))
+		a.expect(t, 3*time.Second, "volt 80 of 100 daily requests")
+	})
+}
+
 func TestThresholdsOfOtherLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.QuotaReached)
