@@ -1,6 +1,7 @@
 package config
 
 import (
+	"strings"
 	"testing"
 
 	"jetway/balancer"
@@ -16,5 +17,19 @@ func TestMemberChecksumsFollowTheMembers(t *testing.T) {
 	}
 	if sums := c.MemberChecksums(); len(sums) != 4 || sums["old"] == sums["next"] || sums["moved"] != sums["next"] || sums["gossip"] != "" {
 		t.Error(sums)
+	}
+}
+
+func TestPortChecksumsSurviveAnotherPort(t *testing.T) {
+	c := &Config{StaticMembers: []balancer.Member{{Domain: "one", Host: "a", HTTP: 80}, {Domain: "two", Host: "a", HTTP: 80, HTTPS: 443}, {Domain: "other", Host: "a", HTTP: 81}}}
+	for _, m := range c.StaticMembers {
+		c.Clusters = append(c.Clusters, balancer.ClusterConfig{Key: balancer.ClusterID{Domain: m.Domain}})
+	}
+	sums := c.PortChecksums()
+	if port := strings.Fields(sums["one"])[1]; !strings.Contains(sums["two"], port) || strings.Contains(sums["other"], port) {
+		t.Error(sums)
+	}
+	if stored := checksum("a 80 0 []\n"); !strings.HasSuffix(c.MemberChecksums()["one"], stored) {
+		t.Error("stored releases have other checksums")
 	}
 }

@@ -39,7 +39,7 @@ func checkRenamesSince(next *config.Config) (last *config.Config, err error) {
 		return nil, nil
 	}
 	routesOf := func(c *config.Config) *balancer.Config {
-		return &balancer.Config{Clusters: c.Clusters, Members: c.MemberChecksums()}
+		return &balancer.Config{Clusters: c.Clusters, Members: c.PortChecksums()}
 	}
 	if !mayOpenTenants(last, next) && len(balancer.Successors(routesOf(last), routesOf(next))) == 0 {
 		return nil, nil

@@ -335,7 +335,7 @@ func (u *tenantDirectory) close() {
 func (t *tenantComponent) routingConfig(cfg *config.Config, u *tenantDirectory) (balancer.Config, error) {
 	routing, err := cfg.RoutingConfig(u.directory(), &t.plans)
 	if err == nil {
-		routing.Members = cfg.MemberChecksums()
+		routing.Members = cfg.PortChecksums()
 		routing.Tenants.SetDeletions(t.deletedAt)
 		routing.Tenants.SetEndsOfIDs(t.idEndedAt)
 		routing.Tenants.SetNameLosses(t.nameLoss)
