@@ -25,13 +25,19 @@ func (t *Table) IsOwnRoute(suffix []byte) bool {
 }
 
 // noteIDsLikeRoutes fills idsLikeRoutes, whatever the affinity: a login service can have a jvmRoute too.
-func (t *Table) noteIDsLikeRoutes(members []*Member) {
+// The route of a member counts more, so that no other one can take it by its name.
+func (t *Table) noteIDsLikeRoutes(members []*Member, upstreams map[upstreamKey]*Upstream) {
 	for _, m := range members {
 		if id := m.ID; len(id) == CookieRouteSize && IsCookieRoute([]byte(id)) {
 			if t.idsLikeRoutes == nil {
 				t.idsLikeRoutes = map[string]bool{}
 			}
 			t.idsLikeRoutes[id] = true
+		}
+	}
+	if t.idsLikeRoutes != nil {
+		for _, u := range upstreams {
+			delete(t.idsLikeRoutes, u.cookieRoute)
 		}
 	}
 }

@@ -29,13 +29,21 @@ func (r *Router) SetDrained(id string, drain bool) ([]*Upstream, error) {
 	return r.SetDrainedAt(id, "", drain)
 }
 
+func (u *Upstream) setDrained(now int64, on bool) {
+	reason := "its drain has ended" // also by autoscaling
+	if on {
+		reason = "by an operator"
+	}
+	u.setFlag(now, flagDrainedByOperator, on, reason)
+}
+
 // SetDrainedAt is SetDrained for a host name that has had one address at that time.
 func (r *Router) SetDrainedAt(id, address string, drain bool) ([]*Upstream, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	hit, err := r.overrideLocked(id, func(w *override) { w.drained, w.drainedAt = drain, address })
 	for _, u := range hit {
-		u.setFlag(r.now(), flagDrainedByOperator, r.overrideOfLocked(u.Member()).drained, "by an operator")
+		u.setDrained(r.now(), r.overrideOfLocked(u.Member()).drained)
 	}
 	if strings.HasPrefix(id, ZoneID("")) {
 		r.rebuildLocked()

@@ -217,7 +217,6 @@ func (r *Router) rebuildLocked() {
 // buildLocked adds clusters and sorted members to an empty Table, and returns
 // the upstreams in use.
 func (r *Router) buildLocked(t *Table, clusters []*ClusterConfig, members []*Member) map[upstreamKey]*Upstream {
-	t.noteIDsLikeRoutes(members)
 	t.byKey = make(map[ClusterID]*Cluster, len(clusters))
 	pools := make(map[ClusterID]*PoolState, len(clusters))
 	for _, cc := range clusters {
@@ -226,6 +225,7 @@ func (r *Router) buildLocked(t *Table, clusters []*ClusterConfig, members []*Mem
 	setUsers(t.clusters)
 	linkSubDomains(t.clusters)
 	upstreams := r.assignMembersLocked(t, members)
+	t.noteIDsLikeRoutes(members, upstreams)
 	for _, c := range t.guests {
 		c.Upstreams = t.PoolOf(c).Upstreams
 	}
@@ -381,7 +381,7 @@ func (r *Router) updateUpstreamLocked(m *Member) *Upstream {
 	}
 	u.setFlag(now, flagSuspect, m.Suspect, suspectReason)
 	if m.DNSName != "" { // it depends on the other addresses
-		u.setFlag(now, flagDrainedByOperator, w.drained, "by an operator")
+		u.setDrained(now, w.drained)
 	}
 	if !isSite(m) { // health checks find out whether a site drains
 		drains, reason := r.drainsLocked(m)

@@ -410,6 +410,17 @@ func TestRouteMode(t *testing.T) {
 	}
 }
 
+func TestMemberNamedAfterARoute(t *testing.T) {
+	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityRoute})
+	s.router.SetMembers(s.list[:1])
+	s.fields("Set-Cookie: JSESSIONID=abc")
+	cookie := s.get("/", "").header.Get("Set-Cookie")
+	other := s.list[1]
+	other.ID, other.Domain = strings.TrimPrefix(cookie, "JSESSIONID=abc."), "elsewhere"
+	s.router.SetMembers([]balancer.Member{s.list[0], other})
+	s.want("cookie seen", s.get("/", cookie).cookie, "JSESSIONID=abc")
+}
+
 func TestMemberIDLikeARoute(t *testing.T) {
 	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityRoute})
 	s.list[0].ID = "replica1"

@@ -106,6 +106,9 @@ func TestForwardAuth(t *testing.T) {
 			case "basic":
 				w.Header()["Www-Authenticate"] = []string{"Bearer", `Other a="b", Basic`}
 				w.WriteHeader(401)
+			case "bearer":
+				w.Header().Set("WWW-Authenticate", `Bearer realm="\"Acme, basic plan"`)
+				w.WriteHeader(401)
 			case "two":
 				w.Header()["X-Org"] = []string{"acme", "bolt"}
 			case "proxy":
@@ -139,6 +142,7 @@ func TestForwardAuth(t *testing.T) {
 	s.want("POST /a\nAccept: text/html\n\nbody", "status 302")
 	s.want("GET /a?basic\nAccept: */*", "status 401", "Basic")
 	s.want("GET /a?basic\nAccept: text/html", "status 302")
+	s.want("GET /a?bearer\nAccept: */*", "status 302")
 	for _, path := range []string{"/", "/kept"} {
 		s.want("GET "+path+"?proxy\nProxy-Authorization: Basic right", "status 200", "!right")
 		s.want("GET "+path+"?proxy\nProxy-Authorization: Basic wrong", "status 407", "Proxy-Authenticate: Basic")

@@ -398,9 +398,17 @@ func canSignIn(r *http1.Request, challenges [][]byte) bool {
 
 // asksForPassword reports whether a line of WWW-Authenticate has a scheme to which programs respond by themselves.
 func asksForPassword(line []byte) bool {
-	for item := range bytes.SplitSeq(line, []byte(",")) {
-		if scheme, _, _ := bytes.Cut(http1.Trim(item), []byte(" ")); isOneOf(scheme, "basic", "digest", "negotiate", "ntlm") {
-			return true
+	for i, from, isQuoted := 0, 0, false; i <= len(line); i++ {
+		switch {
+		case i >= len(line), line[i] == ',' && !isQuoted:
+			if scheme, _, _ := bytes.Cut(http1.Trim(line[from:i]), []byte(" ")); isOneOf(scheme, "basic", "digest", "negotiate", "ntlm") {
+				return true
+			}
+			from = i + 1
+		case line[i] == '"':
+			isQuoted = !isQuoted
+		case line[i] == '\\' && isQuoted && i+1 < len(line):
+			i++
 		}
 	}
 	return false
