@@ -109,10 +109,10 @@ func printOverview(w io.Writer, v *admin.Overview, now time.Time) error {
 		fmt.Fprintf(w, "gossip     %s\n", printable(gossipLine(g)))
 	}
 	fmt.Fprintln(w)
-	t := newTable(w, "SERVICE", "DOMAIN", "SUB-DOMAIN", "TENANTS", "HOSTS", "UP", "IN FLIGHT", "2XX", "4XX", "5XX", "RETRIES", "SHARING")
+	t := newTable(w, "SERVICE", "DOMAIN", "SUB-DOMAIN", "TENANTS", "HOSTS", "UP", "IN FLIGHT", "2XX", "3XX", "4XX", "5XX", "RETRIES", "SHARING")
 	for _, c := range v.Clusters {
 		t.row(strings.Join(append([]string{c.Service}, c.OtherServices...), ","), c.Domain, c.SubDomain, c.Tenants(), strings.Join(c.Hosts, " "), fmt.Sprintf("%d/%d", c.MembersUp, c.Members),
-			c.InFlight, c.Responses["2xx"], c.Responses["4xx"], c.Responses["5xx"], c.Retries, describeSharing(&c))
+			c.InFlight, c.Responses["2xx"], c.Responses["3xx"], c.Responses["4xx"], c.Responses["5xx"], c.Retries, describeSharing(&c))
 	}
 	if err := t.flush(); err != nil {
 		return err

@@ -143,10 +143,12 @@ func (d *decoder) warnOfUnusedMembers(clusters []clusterAt) {
 	for i := range clusters {
 		cl := &clusters[i]
 		for _, b := range cl.levels {
-			isUsed := func(address string) bool { return used[[2]string{cl.Service, address}] }
-			if at := d.at(&b.Members); at != nil && len(b.Members) > 0 && !slices.ContainsFunc(b.Members, isUsed) {
-				d.warn(at, "these members get no requests, because each domain or sub-domain below has its own", "worker: {} among the sub_domains, or no such list")
-				used[[2]string{cl.Service, b.Members[0]}] = true // one warning is enough
+			first := slices.IndexFunc(b.Members, func(address string) bool { return !used[[2]string{cl.Service, address}] })
+			if at := d.at(&b.Members); at != nil && first >= 0 {
+				d.warn(at, "member "+quote(b.Members[first])+" gets no requests, because each domain or sub-domain below has its own list", "worker: {} among the sub_domains, or no such member")
+				for _, address := range b.Members { // one warning is enough
+					used[[2]string{cl.Service, address}] = true
+				}
 			}
 		}
 	}

@@ -51,8 +51,9 @@ func TestWarnings(t *testing.T) {
 	const app = "services: {app: {hosts: [app.test], members: [10.0.0.1:80], "
 	f(app+"response_headers: {remove: Server}}}", "counts as the name of a header")
 	f(app+"cors: [https://b.test], response_headers: {Access-Control-Allow-Credentials: true}}}", "cors removes the header")
-	f(app+"domains: {app: {sub_domains: {mgt: {hosts: [admin.test], members: [10.0.0.2:80]}}}}}}", "these members get no requests")
-	f(app+"domains: {app: {members: [10.0.0.2:80]}}}}", "these members get no requests")
+	f(app+"domains: {app: {sub_domains: {mgt: {hosts: [admin.test], members: [10.0.0.2:80]}}}}}}", "gets no requests")
+	f(app+"domains: {app: {members: [10.0.0.1:80, 10.0.0.2:80], sub_domains: {mgt: {members: [10.0.0.1:80]}}}}}}", `"10.0.0.2:80" gets no requests`)
+	f(app+"domains: {app: {members: [10.0.0.2:80]}}}}", "gets no requests")
 	f(app+"cors: [https://b.test], response_headers: {Access-Control-Allow-Credentials: true}, domains: {app: {members: [10.0.0.1:80]}}}}", "cors removes") // and no other
 	f(app+"response_headers: {Link: a, link: b}}}", "only this last value")
 	f(app+"request_headers: {add: {X-Roles: a}}}, defaults: {request_headers: {remove: [X-Roles]}}}", "the client's value too")

@@ -253,7 +253,7 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	case !isServed:
 		return "", targetError{fmt.Errorf("no service takes own hosts at the target %s; expected the host of a service without allow_from or listeners", own.Target)}
 	case len(named) > 0:
-		return "", targetError{fmt.Errorf("the target %s is of tenant %s; in a rename, leave it out, and it follows", own.Target+own.Path, named[0])}
+		return "", targetError{fmt.Errorf("the target %s is of tenant %s; expected one of this tenant; if you are renaming it, leave the target out, and it follows", own.Target+own.Path, named[0])}
 	}
 	// The configuration may no longer tell where the name is. A target without a mark can get one, once it does.
 	target := t.TargetOf(own.Host)
