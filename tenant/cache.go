@@ -15,7 +15,8 @@ import (
 // CacheConfig limits the queries to a Source and the size of the Cache.
 type CacheConfig struct {
 	// sql, http: age at which Jetway refreshes an entry; it uses the old entry meanwhile.
-	// `jetway status` reports an outage until the next lookup works, and can warn of missing hosts after many deletions
+	// `jetway status` reports an outage until the next lookup works, and can warn of missing hosts after many deletions.
+	// With a single cached tenant, its rename can look like an outage
 	TTL time.Duration `key:"ttl" default:"5m" min:"1ms"`
 	// how long Jetway remembers that a tenant does not exist
 	NegativeTTL time.Duration `key:"negative_ttl" default:"10s" min:"1ms"`

@@ -178,7 +178,9 @@ func scaleCommand() *cobra.Command {
 		Short: "Show or set the size of a domain",
 		Long: `Sets the number of members of an elastic domain. Autoscaling is off for this
 domain until you use --release. Without SIZE, the command shows all elastic
-domains and the last decisions.`,
+domains and the last decisions.
+
+A peer that starts alone with a new folder lacks this size, and can stop members.`,
 		Example: "  jetway scale\n  jetway scale as.shared.domain 4\n  jetway scale as.shared.domain/mgt --release",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 2 || release && len(args) != 1 {

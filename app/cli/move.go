@@ -36,7 +36,9 @@ A cutover outranks a move at a load balancer that has not heard of it yet.
 If each domain has its own data, use --cutover: then the two domains never serve
 the tenant at once. It pauses the tenant on all load balancers, runs COMMAND here,
 moves the tenant and resumes it. If COMMAND fails, the tenant resumes where it was.
-COMMAND gets JETWAY_TENANT, JETWAY_FROM and JETWAY_TO.
+COMMAND gets JETWAY_TENANT, JETWAY_FROM and JETWAY_TO. After a plain move to that
+domain, the warning that it has served the tenant comes only after COMMAND. Once
+your file has ended a cutover, an older copy of it sends the tenant back.
 
 Without a tenant, it shows the progress of all moves.`,
 		Example: `  jetway move acme.com --to acme --dry-run

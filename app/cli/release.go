@@ -31,6 +31,9 @@ With --steps, Jetway compares the errors and times of each tenant with its own
 before. It advances by itself, and goes back by itself if they get worse or the
 new domain has no member. Without, you advance, finish or abort the release.
 
+Scripts and styles without a tenant follow the last page that a browser has
+loaded from the host, also in another tab or by a prefetch.
+
 It goes back to an empty elastic domain without testing whether its members can
 start.`,
 		`  jetway release start shop --to shop-v2 --steps 1,10,50,100 --every 10m --wait

@@ -103,7 +103,7 @@ type Config struct {
 	Resolvers []string `key:"loadbalancer.resolvers" is:"IP:port"`
 	// records of what each tenant has used, in state_dir, see [usage](usage.md)
 	Usage usage.Config `key:"loadbalancer.usage"`
-	// services that get events about tenants, see [webhooks](webhooks.md); a single one needs no list
+	// services that get events about tenants, see [webhooks](webhooks.md); a single one needs no list. After the restore of a folder, events can be minutes late
 	Webhooks []webhook.Config `key:"loadbalancer.webhooks" single:"true"`
 	// API and metrics for operators
 	Admin Admin `key:"loadbalancer.admin"`

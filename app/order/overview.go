@@ -78,7 +78,7 @@ func overview() Kind {
 		return v, nil
 	})
 	return Kind{Ops: []*Op{list}, Commands: []Command{{Use: "orders", Short: "Show all that operators have ordered", Op: list, Print: printItems,
-		Long:    "Shows the orders that are in effect at this load balancer: who gave each, and the\ncommand that ends it.",
+		Long:    "Shows the orders that are in effect at this load balancer: who gave each, and the\ncommand that ends it. A renamed tenant can still have its former name here.",
 		Example: "  jetway orders\n  jetway orders --top 5000 -o json"}}}
 }
 
