@@ -175,6 +175,8 @@ func readOnce(path string, read func(*File) error) error {
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
+	} else if err != nil && h[18] == 2 && isLocked(f.main) {
+		return fmt.Errorf("%w; its file -wal is missing, so if this one file is mounted, mount its folder instead", errChanging)
 	}
 	first, err := f.page(1)
 	if err != nil {

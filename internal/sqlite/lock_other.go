@@ -5,3 +5,5 @@ package sqlite
 import "os"
 
 func isLockedForWriting(*os.File) bool { return false }
+
+func isLocked(*os.File) bool { return false }

@@ -197,6 +197,7 @@ func TestWriterInTransaction(t *testing.T) {
 	}
 	f("PRAGMA journal_mode=memory;\n.system touch -t 202001010000 a.db-journal\n"+spill, errChanging) // another program has left it
 	f("PRAGMA journal_mode=wal; "+spill, nil)
+	f("PRAGMA journal_mode=wal; UPDATE t SET n = 1;\n.system mv a.db-wal elsewhere", errChanging)
 	f("PRAGMA locking_mode=exclusive; UPDATE t SET n = 1; UPDATE t SET n = 0;", nil)
 	f("PRAGMA locking_mode=exclusive; UPDATE t SET n = 1; UPDATE t SET n = 0;\n.system touch -d 2020-01-01T00:00:00.0 a.db-journal; touch -d 2020-01-01T00:00:00.1 a.db", nil) // as after VACUUM
 	f("PRAGMA locking_mode=exclusive; PRAGMA journal_mode=wal; UPDATE t SET n = 1; UPDATE t SET n = 0;", nil)
