@@ -27,11 +27,11 @@ func DomainKeyName(c balancer.ClusterID) string {
 }
 
 // FindDomainKey returns the key file of a cluster in a directory: its own, or
-// that of its domain; empty: there is none. A file that cannot be read counts,
-// because without it unsigned members would be accepted.
+// that of its domain; empty: there is none. A file that cannot be read counts, and so does a
+// link to none, because without it unsigned members would be accepted.
 func FindDomainKey(dir string, c balancer.ClusterID, extension string) string {
 	for _, path := range DomainKeyFiles(dir, c, extension) {
-		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENAMETOOLONG) {
+		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENAMETOOLONG) {
 			return path
 		}
 	}

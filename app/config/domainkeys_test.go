@@ -68,6 +68,11 @@ services:
 	if _, err := Load(filepath.Join(dir, "loadbalancer.conf")); err == nil || !strings.Contains(err.Error(), "jet.pub") {
 		t.Errorf("a damaged key file was accepted: %v", err)
 	}
+	os.Remove(filepath.Join(dir, "jet.pub"))
+	os.Symlink("gone", filepath.Join(dir, "jet.pub"))
+	if _, err := Load(filepath.Join(dir, "loadbalancer.conf")); err == nil || !strings.Contains(err.Error(), "jet.pub") {
+		t.Errorf("a link to no file has switched signatures off: %v", err)
+	}
 }
 
 // TestLongestNames: they become parts of the names of files, which must be shorter.
