@@ -16,15 +16,15 @@ import (
 
 // noteEdits notes what commands have changed in the files that are to be replaced, and returns those whose change would be lost.
 // A file is also replaced if next names another one.
-func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, drafts drafts) (drops []string, shortage error) {
-	note := func(err error) { shortage = cmp.Or(shortage, files.OnlyShortage(err)) }
+func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, drafts drafts) (drops []string, failure error) {
+	note := func(err error) { failure = cmp.Or(failure, files.OnlyShortage(err)) }
 	dir, nextDir := &old.Tenants.Directory, &next.Tenants.Directory
 	for _, f := range s.files[1:] { // the first one is the configuration
 		s.edits[f.path] = "" // so that the commit notices a first edit
 	}
 	compareTenants := func(with *config.Config, path string) {
 		edits, err := order.ReadEdits(dir.TenantsFile)
-		note(err)
+		failure = cmp.Or(failure, err)
 		if s.edits[dir.TenantsFile] = edits; edits != "" {
 			now, nowList, err := entriesOf(old, dir.TenantsFile)
 			note(err)
@@ -53,7 +53,7 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 		o.KeysText = cmp.Or(string(text), tenant.EmptyKeysFile)
 	}
 	edits, err := order.ReadEdits(dir.KeysFile)
-	if note(err); edits != "" && o.KeysText != "" {
+	if failure = cmp.Or(failure, err); edits != "" && o.KeysText != "" {
 		s.edits[dir.KeysFile] = edits
 		now, err := os.ReadFile(dir.KeysFile) // without it, there is nothing to lose
 		note(err)
@@ -62,7 +62,7 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 			return strings.Contains(rows, hash) && !strings.Contains(strings.ToLower(o.KeysText), hash)
 		})...)
 	}
-	return drops, shortage
+	return drops, failure
 }
 
 func isOtherFile(old, next string) bool { return old != "" && next != "" && old != next }

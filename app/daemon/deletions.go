@@ -278,8 +278,12 @@ func (k *orderKeeper) endKeysMadeHere() {
 
 // endKeysRevokedUnheard ends the keys that "jetway tenants key revoke" could only remove from their file.
 func (k *orderKeeper) endKeysRevokedUnheard(cfg *config.Config) {
-	ofKeys, _ := order.ReadEdits(cfg.Tenants.Directory.KeysFile) // the next reload reads them again
-	ofConfig, _ := order.ReadEdits(cfg.File)
+	ofKeys, first := order.ReadEdits(cfg.Tenants.Directory.KeysFile) // the next reload reads them again
+	ofConfig, second := order.ReadEdits(cfg.File)
+	_, third := order.ReadEdits(cfg.Tenants.Directory.TenantsFile) // see endKeysMadeHere
+	if err := cmp.Or(first, second, third); err != nil {
+		k.Log.Warn().Err(err).Msg("an older file can bring back keys that were ended while Jetway did not run; mend this, then run jetway reload")
+	}
 	for _, e := range slices.Concat(ofKeys.List(), ofConfig.List()) {
 		for _, text := range e.Ended {
 			if hash, isKey := tenant.ParseKeyHash(text); isKey {

@@ -2,7 +2,9 @@ package order
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -39,7 +41,7 @@ func NoteEdit(path string, e Edit) error {
 		return err
 	}
 	defer f.Close()
-	files.GiveToFolderOwner(f)
+	files.OpenToReadersOf(f, path)
 	if _, err := f.WriteString("\n" + encode(e)); err != nil { // the line before can be cut
 		return err
 	}
@@ -49,13 +51,16 @@ func NoteEdit(path string, e Edit) error {
 // Edits is the content of an EditsFile.
 type Edits string
 
-// ReadEdits returns the edits of the file at path. Its only error is a shortage.
+// ReadEdits returns the edits of the file at path. Usually there are none.
 func ReadEdits(path string) (Edits, error) {
 	if path == "" {
 		return "", nil
 	}
-	text, err := files.ReadMax(EditsFile(path), 1<<30) // usually there is none
-	return Edits(text), files.OnlyShortage(err)
+	text, err := files.ReadMax(EditsFile(path), 1<<30)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENAMETOOLONG) {
+		return "", fmt.Errorf("cannot read which tenants and keys commands have changed: %w; let Jetway read the file", err)
+	}
+	return Edits(text), nil
 }
 
 // List returns the edits, the oldest first.

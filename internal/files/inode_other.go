@@ -9,3 +9,5 @@ func inode(os.FileInfo) uint64 { return 0 }
 func statusChanged(string) int64 { return 0 }
 
 func keepOwner(*os.File, os.FileInfo) {}
+
+func giveToUserOfFolder(*os.File) {}

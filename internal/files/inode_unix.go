@@ -4,6 +4,7 @@ package files
 
 import (
 	"os"
+	"path/filepath"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -31,6 +32,13 @@ func statusChanged(path string) int64 {
 func keepOwner(f *os.File, before os.FileInfo) {
 	if s, ok := before.Sys().(*syscall.Stat_t); ok {
 		f.Chown(-1, int(s.Gid)) // without the right to do this, the new file belongs to this user
+		f.Chown(int(s.Uid), -1)
+	}
+}
+
+func giveToUserOfFolder(f *os.File) {
+	var s unix.Stat_t
+	if unix.Stat(filepath.Dir(f.Name()), &s) == nil && s.Uid != 0 {
 		f.Chown(int(s.Uid), -1)
 	}
 }

@@ -184,6 +184,18 @@ func GiveToFolderOwner(f *os.File) {
 	}
 }
 
+// OpenToReadersOf lets those read f who can read the file at path, whatever the umask is. Unless root owns the folder, its owner gets f.
+func OpenToReadersOf(f *os.File, path string) {
+	if like, err := os.Stat(path); err != nil {
+		GiveToFolderOwner(f)
+	} else {
+		keepOwner(f, like)
+		keepACL(f, path)
+		f.Chmod(like.Mode().Perm()&0o666 | 0o600)
+		giveToUserOfFolder(f)
+	}
+}
+
 // CreateFolder creates a folder that only its owner can use, if it does not exist.
 func CreateFolder(dir string) error {
 	_, missing := os.Stat(dir)
