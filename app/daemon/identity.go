@@ -50,6 +50,19 @@ func nodeName(label, stateDir, before string) string {
 	return label + "-" + digits
 }
 
+// checkStateReadable returns an error if a start would lack the name or the orders that a folder can have. A folder that this
+// user cannot even see counts as none, because the default can be in the home of another user.
+func checkStateReadable(stateDir string) error {
+	if info, err := os.Stat(stateDir); err != nil || !info.IsDir() {
+		return nil
+	}
+	err := checkReadable(stateDir, nodeFile)
+	if closed := store.CheckReadable(filepath.Join(stateDir, store.FolderName)); err == nil && closed != nil {
+		return errUnreadable(closed)
+	}
+	return err
+}
+
 // checkReadable returns an error if a file of the folder for state is there, but cannot be read. Unlike a damaged one, it can
 // still have its content, so nothing may replace it.
 func checkReadable(stateDir, name string) error {
@@ -64,5 +77,9 @@ func checkReadable(stateDir, name string) error {
 	if err == nil || err == io.EOF || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	return errUnreadable(err)
+}
+
+func errUnreadable(err error) error {
 	return fmt.Errorf("cannot read saved state: %w; let Jetway read the file, or move it away to start without it", err)
 }

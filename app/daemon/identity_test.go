@@ -35,6 +35,27 @@ func TestNodeName(t *testing.T) {
 	}
 }
 
+// Root can read any file, so links that loop stand for closed ones.
+func TestNoStartWithUnreadableState(t *testing.T) {
+	f := func(closed string, refuses bool) {
+		t.Helper()
+		dir := filepath.Join(t.TempDir(), "state")
+		path := filepath.Join(dir, closed)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.Symlink(path, path)); err != nil {
+			t.Fatal(err)
+		}
+		if err := checkStateReadable(dir); (err != nil) != refuses {
+			t.Errorf("%q: %v", closed, err)
+		}
+	}
+	f("node", true)
+	f("store", true)
+	f("store/1.records", true)
+	f("store/other", false)
+	f("sessions", false)
+	f("", false)
+}
+
 // TestSecondProcess: a second process with the same folder for state would damage it.
 func TestSecondProcess(t *testing.T) {
 	dir := t.TempDir()

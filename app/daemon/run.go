@@ -83,7 +83,7 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 	if err := compat.MigrateTenants(cfg.Tenants.Directory.TenantsFile); err != nil {
 		log.Warn().Err(err).Msg("cannot migrate the embedded directory to a tenants file; reading its database instead")
 	}
-	if err := checkReadable(cfg.StateDir, nodeFile); err != nil && before == nil { // else that process has the name
+	if err := checkStateReadable(self.stateDir); err != nil && before == nil { // else that process has the name and the orders
 		return err
 	}
 	self.node = before.nodeName(cfg.Name, self.stateDir)

@@ -66,12 +66,26 @@ func crc(parts ...[]byte) (sum uint32) {
 // FolderName is that of the Folder in state_dir.
 const FolderName = "store"
 
+// CheckReadable returns an error if the Folder at path has files that cannot be opened. Unlike damaged ones, they can be mended.
+func CheckReadable(path string) error {
+	list, _, err := (&Folder{Path: path}).openAll()
+	for _, file := range list {
+		file.Close()
+	}
+	return exceptMissing(err)
+}
+
+func exceptMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return nil
+	}
+	return err
+}
+
 // Read implements Disk. It needs no right to write.
 func (f *Folder) Read(take func(batch []byte) error) (whole bool) {
 	list, isComplete, err := f.openAll()
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
-		err = nil
-	}
+	err = exceptMissing(err)
 	if isComplete = isComplete && (len(list) > 0 || !f.WasUsed); err == nil && !isComplete {
 		// Problems reports this file, also after a restart.
 		if f.ReadOnly || os.MkdirAll(f.Path, 0o700) != nil || os.WriteFile(filepath.Join(f.Path, "missing.refused"), nil, 0o600) != nil {
