@@ -210,6 +210,21 @@ func (l *List) Deletions() iter.Seq2[string, Who] {
 	}
 }
 
+// ReturningTenant returns a name that next takes from its tenant, and gives back to the deleted one that had it before, as an older copy
+// of the file does; empty: there is none. The credentials of the later tenant would then count for the earlier one.
+func (l *List) ReturningTenant(next *List) (first string) {
+	if next == nil {
+		return ""
+	}
+	for name, deleted := range l.Deletions() {
+		was, before := l.Lookup([]byte(name), 0)
+		if is, after := next.Lookup([]byte(name), 0); before != Unknown && after == Known && is.ID == deleted.ID && was.ID != is.ID && (first == "" || name < first) {
+			first = name
+		}
+	}
+	return first
+}
+
 // Delete is Remove, and notes that all that Jetway has of the tenant is to end.
 func (f *CSVFile) Delete(name string, now time.Time) error {
 	e := f.Get(name)

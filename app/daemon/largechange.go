@@ -37,6 +37,9 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 	if name := oldTenants.list.CutTenant(nextTenants.list); name != "" {
 		changes = append(changes, fmt.Sprintf("tenant %s changes in the last line of the tenants file, which has no line end and may be cut off", name))
 	}
+	if name := oldTenants.list.ReturningTenant(nextTenants.list); name != "" {
+		changes = append(changes, fmt.Sprintf("tenant %s gets the ID of the deleted one that had this name, so the tenants file may be an older copy", name))
+	}
 	names, known, err := cachedTenants(oldTenants.directory(), true)
 	if err != nil {
 		return err

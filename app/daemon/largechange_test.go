@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -186,6 +187,26 @@ services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], ` + inService + `
 	f("residency: [{sites: [eu], plans: [gold]}]", "", "residency")
 	f("", "rules: [{path_prefix: /export, plans: [gold], respond: 402}]", "rules")
 	f("", `domains: {private: {members: ["192.0.2.3:80"], plans: [gold]}}`, "domain")
+}
+
+func TestOlderCopyWithReusedNameWaits(t *testing.T) {
+	const text = `tenants: {directory: {file: t.csv}}, services: {app: {hosts: [app.test], members: ["192.0.2.2:80"]}}`
+	const older = "name,id\nacme,1\nmega,5\n"
+	f := func(now string, waits bool) {
+		t.Helper()
+		file, err := tenant.ParseCSVFile(older, new(tenant.Columns))
+		if err != nil {
+			t.Fatal(err)
+		}
+		file.Delete("mega", time.Now())
+		after, _ := file.Text()
+		if got := changeOf(t, text, after+now, text, older); strings.Contains(got, "older copy") != waits {
+			t.Errorf("with %q: %q", now, got)
+		}
+	}
+	f("mega,6\n", true)
+	f("mega,5\n", false)
+	f("", false)
 }
 
 // TestRenameOfListedTenantWaits: the lists of the configuration go by name, so they do not follow the ID.
