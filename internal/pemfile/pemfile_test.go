@@ -27,7 +27,7 @@ func encode(kind string, der []byte) string {
 
 func issue(t testing.TB, name string, by *issued) *issued {
 	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	c := &issued{&x509.Certificate{Subject: pkix.Name{CommonName: name}, IsCA: name != "host", BasicConstraintsValid: true}, key, "", ""}
+	c := &issued{&x509.Certificate{Subject: pkix.Name{CommonName: name}, IsCA: name != "host", BasicConstraintsValid: true, NotAfter: time.Now().Add(time.Hour)}, key, "", ""}
 	if by == nil {
 		by = c
 	}
@@ -192,6 +192,19 @@ func TestReadAuthorities(t *testing.T) {
 	f(a.pem+"old: "+b.pem, 1, a)
 	f(a.pem+strings.ReplaceAll(b.pem, "-----", "—–"), 1, a)
 	f(a.pem+string(b.certificate.Raw), 1, a)
+}
+
+func TestExpiredAuthority(t *testing.T) {
+	valid := issue(t, "new", nil)
+	ca := &x509.Certificate{IsCA: true, BasicConstraintsValid: true, NotAfter: time.Date(2020, 2, 3, 0, 0, 0, 0, time.UTC)}
+	der, _ := x509.CreateCertificate(rand.Reader, ca, ca, valid.key.Public(), valid.key)
+	path := filepath.Join(t.TempDir(), "ca.pem")
+	if _, notes, err := ReadAuthorities(write(t, path, encode(certificateKind, der))); err != nil || len(notes) != 1 || !strings.Contains(notes[0].Error(), "2020-02-03") {
+		t.Errorf("alone: %v, %v", notes, err)
+	}
+	if _, notes, err := ReadAuthorities(write(t, path, valid.pem+encode(certificateKind, der))); err != nil || len(notes) > 0 {
+		t.Errorf("in a bundle: %v, %v", notes, err)
+	}
 }
 
 func TestAuthorityThatVerifiesNothing(t *testing.T) {
