@@ -128,22 +128,25 @@ func hideUser(target []byte) []byte {
 	if len(target) == 0 || target[0] == '/' {
 		return target
 	}
-	scheme, rest, _ := bytes.Cut(target, []byte("://"))
+	rest := target // CONNECT has no scheme
+	if _, after, has := bytes.Cut(target, []byte("://")); has {
+		rest = after
+	}
 	authority, _, _ := bytes.Cut(rest, []byte("/"))
 	if at := bytes.LastIndexByte(authority, '@'); at >= 0 {
-		return slices.Concat(scheme, []byte("://******"), rest[at:])
+		return slices.Concat(target[:len(target)-len(rest)], []byte("******"), rest[at:])
 	}
 	return target
 }
 
-// hideSessionIDs returns the target without the values of path parameters that stand for a session cookie. It knows
-// jsessionid also if the request has no cluster.
+// hideSessionIDs returns the target without the values of path parameters that stand for a session cookie. If the
+// request has no cluster, any of them can.
 func hideSessionIDs(o *Outcome) []byte {
 	path, _, _ := bytes.Cut(o.Target, []byte("?"))
 	d, copied := o.RoutingDecision, 0
 	var hidden []byte
 	for name, value, end := http1.NextPathParameter(path, 0); end >= 0; name, value, end = http1.NextPathParameter(path, end) {
-		isSession := http1.EqualFold(name, "jsessionid") || d != nil && d.Cluster != nil && d.Cluster.Config.Affinity.IsSessionParameter(name)
+		isSession := http1.EqualFold(name, "jsessionid") || d == nil || d.Cluster == nil || d.Cluster.Config.Affinity.IsSessionParameter(name)
 		if isSession && len(value) > 0 {
 			hidden, copied = append(append(hidden, path[copied:end-len(value)]...), "******"...), end
 		}
