@@ -155,7 +155,9 @@ func (v *ListenerView) indexSessions(a *Affinity) {
 		v.sessionIndex.members[u.sessionMemberID] = int32(i)
 		if a.Mode == AffinityRoute {
 			v.sessionIndex.cookieRoutes[u.cookieRoute] = int32(i)
-			v.sessionIndex.cookieRoutes[u.key.id] = int32(i)
+			if other, taken := v.sessionIndex.cookieRoutes[u.key.id]; !taken || v.slots[other].endpoint.Upstream.cookieRoute != u.key.id {
+				v.sessionIndex.cookieRoutes[u.key.id] = int32(i)
+			}
 		}
 		if _, taken := v.sessionIndex.members[u.formerMemberID]; u.formerMemberID != 0 && !taken {
 			v.sessionIndex.members[u.formerMemberID] = int32(i)

@@ -416,9 +416,12 @@ func TestMemberNamedAfterARoute(t *testing.T) {
 	s.fields("Set-Cookie: JSESSIONID=abc")
 	cookie := s.get("/", "").header.Get("Set-Cookie")
 	other := s.list[1]
-	other.ID, other.Domain = strings.TrimPrefix(cookie, "JSESSIONID=abc."), "elsewhere"
-	s.router.SetMembers([]balancer.Member{s.list[0], other})
-	s.want("cookie seen", s.get("/", cookie).cookie, "JSESSIONID=abc")
+	other.ID = strings.TrimPrefix(cookie, "JSESSIONID=abc.")
+	for _, other.Domain = range []string{"elsewhere", s.list[0].Domain} {
+		s.router.SetMembers([]balancer.Member{s.list[0], other})
+		s.want("cookie seen", s.get("/", cookie).cookie, "JSESSIONID=abc")
+		s.same(5, "/", cookie, "m0")
+	}
 }
 
 func TestMemberIDLikeARoute(t *testing.T) {
