@@ -74,7 +74,8 @@ type ClusterConfig struct {
 	// false: each request gets a new connection to its member, so that no POST is lost when a member closes idle ones, as in its reload; only for http/1.1.
 	// Set it too if members respond without reading a request's body, and then take that for the next request, as Python's http.server does. After
 	// a GET, HEAD, DELETE, OPTIONS or TRACE with a body, Jetway asks the member to close, unless it has asked for NTLM or Negotiate before; so the first such login can fail,
-	// and a member that does not read the body can cut its own response
+	// and a member that does not read the body can cut its own response. A 408 on a kept connection reaches the client. If a host name has one IPv4 address that fails,
+	// Jetway tries its IPv6 address, and a busy connection to that stays when it changes
 	NoKeepAlive bool `key:"member_keep_alive" words:"true,false"`
 	// Jetway receives a request body without a length completely, and sends it with Content-Length, as uWSGI needs it; such a
 	// body above this size gets 413; 0B: it passes on the body as it arrives

@@ -140,7 +140,7 @@ type Timeouts struct {
 	Idle time.Duration `key:"idle" default:"60s" min:"1ms"`
 	// to connect to a member
 	Connect time.Duration `key:"connect" default:"1s" min:"1ms"`
-	// from the end of the request, of which the kernel can still hold megabytes, to the response headers; gRPC calls can wait for upgrade_idle.
+	// from the end of the request, of which the kernel can still hold megabytes, to the response headers; gRPC calls can wait for upgrade_idle; `102 Processing` does not extend it.
 	// A client with `Connection: close` that leaves within about 350 ms counts as still waiting
 	ResponseHeader time.Duration `key:"response_header" default:"60s"`
 	// without progress of a response body; a client must read about 200 KiB in this time, or it counts as gone. A requested key update of TLS 1.3

@@ -137,17 +137,17 @@ func (d *decoder) warnOfUnusedMembers(clusters []clusterAt) {
 	used := map[[2]string]bool{} // by service and address
 	for i := range clusters {
 		for _, address := range d.membersOf(&clusters[i]) {
-			used[[2]string{clusters[i].Service, address}] = true
+			used[[2]string{clusters[i].Service, strings.ToLower(address)}] = true
 		}
 	}
 	for i := range clusters {
 		cl := &clusters[i]
 		for _, b := range cl.levels {
-			first := slices.IndexFunc(b.Members, func(address string) bool { return !used[[2]string{cl.Service, address}] })
+			first := slices.IndexFunc(b.Members, func(address string) bool { return !used[[2]string{cl.Service, strings.ToLower(address)}] })
 			if at := d.at(&b.Members); at != nil && first >= 0 {
-				d.warn(at, "member "+quote(b.Members[first])+" gets no requests, because each domain or sub-domain below has its own list", "worker: {} among the sub_domains, or no such member")
+				d.warn(at, "member "+quote(b.Members[first])+" gets no requests through this list, because each domain or sub-domain below has its own", "worker: {} among the sub_domains, or no such member")
 				for _, address := range b.Members { // one warning is enough
-					used[[2]string{cl.Service, address}] = true
+					used[[2]string{cl.Service, strings.ToLower(address)}] = true
 				}
 			}
 		}

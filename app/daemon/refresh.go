@@ -33,7 +33,7 @@ func (k *orderKeeper) refresh(ctx context.Context, name string, q *orders.Questi
 				return err
 			}
 		case <-ctx.Done():
-			return errors.New("it is still loading its files")
+			return errors.New("its configuration, tenants or keys are still being written or loaded")
 		}
 	}
 	if u := k.lb.tenants.current(); u.cache != nil {
@@ -109,7 +109,7 @@ const restTime, restsMax = time.Second, 5
 // tenants. Commands replace the tenants file by renaming, and need not wait.
 func (r *reloader) missingRestLocked() (wait time.Duration) {
 	cfg := r.current.Load()
-	unsure := r.files.Overwritten(cfg.AllFiles())
+	unsure := r.files.Overwritten([]string{cfg.Tenants.Directory.TenantsFile, cfg.Tenants.Directory.KeysFile})
 	if r.files.Changed([]string{cfg.File}) { // editors move the old file away, and then write a new one
 		unsure = append(unsure, cfg.File)
 	}

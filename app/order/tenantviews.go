@@ -217,7 +217,10 @@ wins even if that one has, so find out first where the data is.`,
 			Long: `Makes all load balancers, at all sites, look a tenant up in the directory at once.
 They load a changed tenants file. It fails if one of them could not. Its own hosts
 and API keys are looked up at their next use; if that fails, a key gets 503, and
-so does an issuer's ID. With acme, Jetway then checks the hosts.`,
+so does an issuer's ID. With acme, Jetway then checks the hosts.
+
+Replace a tenants file by renaming a whole one. If you move the old one away
+and then write a new one, any order can load the first half of that.`,
 			Example: "  jetway tenants refresh acme"},
 		{Below: "tenants orders", Use: "keep NAME", Op: keep, Args: name, Check: CheckTenantName, Print: is("keeps its orders"),
 			Short:   "Say that a tenant with another ID is still the same one",
