@@ -350,9 +350,7 @@ func TestUsageOnFullDisk(t *testing.T) {
 
 // TestTenantPanel: the headline names the tenant whose requests fail, the search finds it, and its sheet is readable.
 func TestTenantPanel(t *testing.T) {
-	if !harness.Long() {
-		t.Skip("needs JETWAY_LONG=1")
-	}
+	harness.Thorough(t)
 	port := harness.FreePort(t)
 	j := harness.Start(t, conf(port, harness.FreePort(t), &harness.TestMember{Port: billedMember(t)}, "", ""), harness.WithFile("tenants.csv", "acme.com,1\njet.com,2\n"))
 	harness.StartLoad(t, "", harness.Loopback(port), "GET /t/acme.com/error HTTP/1.1\r\nHost: "+host+"\r\n\r\n", 1, 200*time.Millisecond)
@@ -371,7 +369,7 @@ func TestTenantPanel(t *testing.T) {
 	s.call("Input.insertText", map[string]any{"text": "ACM"}, nil)
 	s.shows("main", `(?s)1 of 2.*acme.com.*Errors of members.*[\d,]+\s+100 %`)
 	s.eval(`document.querySelector('main a[href*="acme.com"]').click()`) // the heading names it too, and leads to the overview
-	s.shows("main", `(?s)cannot work\. Errors of members.*failed\s+100 %.*5xx`)
+	s.shows("main", `(?s)cannot work\. Errors of members.*status 5xx\s+100 %.*5xx`)
 	s.looksRight("errors")
 	s.clean()
 }
