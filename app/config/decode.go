@@ -245,6 +245,9 @@ func (d *decoder) list(k *key, n *yaml.Node, field reflect.Value) {
 		n = &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Column: n.Column, Content: []*yaml.Node{n}}
 	}
 	switch {
+	case n.Kind == yaml.ScalarNode && d.emptyVariableIn(n.Value) != "":
+		d.problem(n, fmt.Sprintf("variable %s of the list %s is empty", quote(d.emptyVariableIn(n.Value)), quote(k.name)), "a "+k.valueName()+" in it, or no such key")
+		return
 	case n.Kind != yaml.SequenceNode:
 		d.problem(n, fmt.Sprintf("found %s instead of the list %s", kindName(n), quote(k.name)), "a "+k.valueName()+", such as [a, b]")
 		return
@@ -355,6 +358,8 @@ func (d *decoder) text(k *key, n *yaml.Node) (text string, expanded, ok bool) {
 	}
 	if expanded && text == "" && !strings.Contains(n.Value, ":-") {
 		d.warnOfEmptyVariable(k, n)
+	} else if expanded && isCondition(k) {
+		d.warnOfEmptyPart(n)
 	}
 	if k.kind.isList && strings.ContainsAny(text, "\r\n\t") {
 		text = strings.Join(value.List(text), " ")
@@ -367,6 +372,8 @@ func (d *decoder) text(k *key, n *yaml.Node) (text string, expanded, ok bool) {
 		what := fmt.Sprintf("the value of %s is too long or not one line of text", quote(k.name))
 		if n.Style&(yaml.FoldedStyle|yaml.LiteralStyle) != 0 {
 			what += ` (a block needs ">-")`
+		} else if expanded && strings.HasSuffix(text, "\n") {
+			what += " (its variable has a line end at the end)"
 		}
 		d.problem(n, what, expected)
 		return "", false, false

@@ -14,8 +14,6 @@ import (
 	"sync"
 	"syscall"
 
-	"gopkg.in/yaml.v3"
-
 	"jetway/internal/problem"
 )
 
@@ -237,26 +235,6 @@ func (e *environment) addCredentials() {
 // canHaveSecret reports whether users put secrets into keys with this name.
 func canHaveSecret(key string) bool {
 	return isSecretKey(key) || slices.Contains([]string{"command", "start", "stop", "list", "environment", "url"}, key)
-}
-
-// warnOfEmptyVariable warns if a key lets more clients or members in without a value. Lists refuse such a variable, see splitList.
-func (d *decoder) warnOfEmptyVariable(k *key, n *yaml.Node) {
-	var effect string
-	switch k.name {
-	case "headers", "query_params":
-		effect = "any client can meet this condition with an empty value"
-	case "tenant_header":
-		effect = "each user of the login reaches all tenants"
-	case "claim":
-		effect = "no claim must name the tenant"
-	case "state_column", "settings_column":
-		effect = "this column of the directory does not count"
-	case "public_key_file":
-		effect = "members may need no signature"
-	default:
-		return
-	}
-	d.warn(n, fmt.Sprintf("%s is empty, so %s", quoteValue(n.Value), effect), "a value for the variable, or ${NAME:-} if that is meant")
 }
 
 // secretSizeMin is the length of the shortest value that HideSecrets replaces.

@@ -210,6 +210,19 @@ func TestEmptyVariableOpensNothingSilently(t *testing.T) {
 	}
 }
 
+func TestEmptyVariableWithinCondition(t *testing.T) {
+	empty := func(name string) (string, bool) { return "", name == "E" }
+	for _, condition := range []string{`path_prefix: "/VALUE"`, `path: "/hooks/VALUE"`, `path_regex: "^/VALUE"`, `headers: {X-Pass: "key-VALUE"}`,
+		`query_params: {k: "aVALUE"}`, `headers_regex: {User-Agent: "^VALUE"}`, `query_params_regex: {k: "^VALUE"}`} {
+		for value, want := range map[string]bool{"${E}": true, "${E:-}": false, "${E:-a}": false} {
+			c := mustParse(t, `services: {app: {hosts: [app.test], members: ["10.0.0.1:80"], rules: [{`+strings.Replace(condition, "VALUE", value, 1)+`, basic_auth: off}]}}`, empty)
+			if got := fmt.Sprint(c.Warnings); strings.Contains(got, `variable "E" is empty`) != want {
+				t.Errorf("%s with %s: warnings %s", condition, value, got)
+			}
+		}
+	}
+}
+
 func TestHabitsOfOtherFiles(t *testing.T) {
 	wantMessage(t, "services: {app: {hosts: [a.test], members: ['10.0.0.1:80'], allow_from: 10.0.0.0 255.255.255.0}}", `"255.255.255.0" is a netmask`)
 	wantMessage(t, "services: {app: {hosts: [a.test], members: ['10.0.0.1:80'], allow_from: $OFFICE}}", "a variable is written ${NAME}")
