@@ -21,6 +21,22 @@ func TestEditsAreOpenToReadersOfTheirFile(t *testing.T) {
 	}
 }
 
+func TestOwnerOfEdits(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("only root can give files away")
+	}
+	const ofFolder = 1000
+	for ofFile, want := range map[int]uint32{0: ofFolder, 2000: 2000} {
+		path := filepath.Join(t.TempDir(), "keys.csv")
+		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Chown(path, ofFile, -1), os.Chown(filepath.Dir(path), ofFolder, -1), NoteEdit(path, Edit{})); err != nil {
+			t.Fatal(err)
+		}
+		if info, err := os.Stat(EditsFile(path)); err != nil || info.Sys().(*syscall.Stat_t).Uid != want {
+			t.Errorf("for a file of user %d: %+v, %v", ofFile, info, err)
+		}
+	}
+}
+
 func TestUnreadableEditsAreNotNone(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys.csv")
 	if edits, err := ReadEdits(path); edits != "" || err != nil {

@@ -10,4 +10,7 @@ func statusChanged(string) int64 { return 0 }
 
 func keepOwner(*os.File, os.FileInfo) {}
 
-func giveToUserOfFolder(*os.File) {}
+func giveFromRootToFolderOwner(*os.File) {}
+
+// IsDeleted reports whether f is a regular file that no longer has a name.
+func IsDeleted(*os.File) bool { return false }

@@ -36,9 +36,19 @@ func keepOwner(f *os.File, before os.FileInfo) {
 	}
 }
 
-func giveToUserOfFolder(f *os.File) {
-	var s unix.Stat_t
-	if unix.Stat(filepath.Dir(f.Name()), &s) == nil && s.Uid != 0 {
-		f.Chown(int(s.Uid), -1)
+func giveFromRootToFolderOwner(f *os.File) {
+	var file, dir unix.Stat_t
+	if unix.Fstat(int(f.Fd()), &file) == nil && file.Uid == 0 && unix.Stat(filepath.Dir(f.Name()), &dir) == nil {
+		f.Chown(int(dir.Uid), -1)
 	}
+}
+
+// IsDeleted reports whether f is a regular file that no longer has a name.
+func IsDeleted(f *os.File) bool {
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	s, ok := info.Sys().(*syscall.Stat_t)
+	return ok && s.Nlink == 0
 }

@@ -184,7 +184,7 @@ func GiveToFolderOwner(f *os.File) {
 	}
 }
 
-// OpenToReadersOf lets those read f who can read the file at path, whatever the umask is. Unless root owns the folder, its owner gets f.
+// OpenToReadersOf lets those read f who can read the file at path, whatever the umask is. If that is root's, the owner of the folder gets f.
 func OpenToReadersOf(f *os.File, path string) {
 	if like, err := os.Stat(path); err != nil {
 		GiveToFolderOwner(f)
@@ -192,7 +192,7 @@ func OpenToReadersOf(f *os.File, path string) {
 		keepOwner(f, like)
 		keepACL(f, path)
 		f.Chmod(like.Mode().Perm()&0o666 | 0o600)
-		giveToUserOfFolder(f)
+		giveFromRootToFolderOwner(f)
 	}
 }
 

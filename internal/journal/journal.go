@@ -20,6 +20,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"jetway/internal/files"
 )
 
 const (
@@ -394,11 +396,14 @@ func (w *Writer) writeBuffer(b []byte, report func(error)) {
 	if w.current.file == nil { // only this goroutine changes it
 		w.switchFile()
 	}
-	to := w.current
-	if to.file == nil || len(b) == 0 {
+	if w.current.file == nil || len(b) == 0 {
 		return
 	}
-	n, err := w.writeLines(to.file, b)
+	n, err := 0, w.replaceIfDeleted()
+	to := w.current
+	if err == nil {
+		n, err = w.writeLines(to.file, b)
+	}
 	if err != nil {
 		w.failures.Add(1)
 		w.linesLost.Add(countLines(b[n:]))
@@ -409,6 +414,22 @@ func (w *Writer) writeBuffer(b []byte, report func(error)) {
 		}
 		report(err)
 	}
+}
+
+// replaceIfDeleted opens the path again if nobody can read the lines any more, as after a deployment has removed the file.
+func (w *Writer) replaceIfDeleted() error {
+	f, isFile := w.current.file.(*os.File)
+	if !isFile || !files.IsDeleted(f) || isPathOf(w.current.path, f) {
+		return nil
+	}
+	next, err := open(w.current.path)
+	if err == nil {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.current.close()
+		w.current.file = next
+	}
+	return err
 }
 
 // writeLines first ends a line that a full disk has cut off, so that it does not spoil the next one.

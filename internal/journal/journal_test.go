@@ -205,6 +205,33 @@ func TestReopen(t *testing.T) {
 	}
 }
 
+func TestDeletedFile(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "log")
+	path, w := filepath.Join(dir, "access.log"), New()
+	os.Mkdir(dir, 0o700)
+	commit, _, err := w.Prepare(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	commit()
+	defer func() { w.current.close() }()
+	f := func(line, want string, lost uint64) {
+		t.Helper()
+		w.Append(0, []byte(line))
+		w.writeAll(func(error) {})
+		if b, _ := os.ReadFile(path); string(b) != want || w.Stats().Dropped != lost {
+			t.Errorf("after %q: %q, %+v", line, b, w.Stats())
+		}
+	}
+	f("a\n", "a\n", 0)
+	os.Remove(path)
+	f("b\n", "b\n", 0)
+	os.RemoveAll(dir)
+	f("c\n", "", 1)
+	os.Mkdir(dir, 0o700)
+	f("d\n", "d\n", 1)
+}
+
 // TestChangeAwayFromStuckPipe: if no process reads the pipe, the journal can
 // still change to another file.
 func TestChangeAwayFromStuckPipe(t *testing.T) {
