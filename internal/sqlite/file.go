@@ -74,8 +74,23 @@ func Stamp(path string) (stamp string) {
 	if isRegular(beside(path, "-shm")) { // only this header counts the commits in the log
 		index := start(beside(path, "-shm"))
 		stamp += fmt.Sprint(index[:copiedAt+4]) // readers change the rest
+	} else if hasHiddenLog(path) {
+		stamp += " hidden"
 	}
 	return stamp
+}
+
+// hasHiddenLog reports whether a program uses a write-ahead log that is not beside the database.
+func hasHiddenLog(path string) bool {
+	if !isRegular(path) || isRegular(beside(path, "-wal")) || start(path)[18] != 2 {
+		return false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return isLocked(f)
 }
 
 // stampOfPages is like Stamp, but ignores commits that are only added to the log. The pages before them stay as they
@@ -175,7 +190,7 @@ func readOnce(path string, read func(*File) error) error {
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
-	} else if err != nil && h[18] == 2 && isLocked(f.main) {
+	} else if err != nil && hasHiddenLog(path) {
 		return fmt.Errorf("%w; its file -wal is missing, so if this one file is mounted, mount its folder instead", errChanging)
 	}
 	first, err := f.page(1)

@@ -167,6 +167,32 @@ func TestChangeDuringRead(t *testing.T) {
 	f("PRAGMA wal_checkpoint; UPDATE t SET n = 2;", 2)
 }
 
+func TestStampShowsHiddenLog(t *testing.T) {
+	dir := t.TempDir()
+	db, alone := filepath.Join(dir, "a.db"), filepath.Join(dir, "alone.db")
+	sqlite3(t, db, "PRAGMA journal_mode=wal; PRAGMA synchronous=off; CREATE TABLE t (n);\n.system ln a.db alone.db")
+	before := Stamp(alone)
+	whileWriting(t, db, "INSERT INTO t VALUES (1);")
+	if Stamp(alone) == before {
+		t.Error("rows from before the change would stay in use")
+	}
+}
+
+// whileWriting runs a script, and keeps the database open until the test ends.
+func whileWriting(t *testing.T, db, script string) {
+	c := exec.Command("sqlite3", "-bail", db)
+	c.Dir = filepath.Dir(db)
+	in, _ := c.StdinPipe()
+	out, _ := c.StdoutPipe()
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { in.Close(); c.Wait() })
+	fmt.Fprintf(in, "PRAGMA synchronous=off; %s\n.system echo ready\n", script)
+	for lines := bufio.NewScanner(out); lines.Scan() && lines.Text() != "ready"; {
+	}
+}
+
 // TestWriterInTransaction: its small cache has spilled pages into the file.
 func TestWriterInTransaction(t *testing.T) {
 	const spill = "PRAGMA cache_size=1; BEGIN; UPDATE t SET n = 99; INSERT INTO t (name) VALUES (zeroblob(200000));"
@@ -175,18 +201,7 @@ func TestWriterInTransaction(t *testing.T) {
 			t.Parallel()
 			db := filepath.Join(t.TempDir(), "a.db")
 			committed := sqlite3(t, db, "PRAGMA synchronous=off; CREATE TABLE t (id, name, n, late); INSERT INTO t VALUES (1, 'a', 0, 0); SELECT * FROM t;")
-			c := exec.Command("sqlite3", "-bail", db)
-			c.Dir = filepath.Dir(db)
-			in, _ := c.StdinPipe()
-			out, _ := c.StdoutPipe()
-			if err := c.Start(); err != nil {
-				t.Fatal(err)
-			}
-			defer c.Wait()
-			defer in.Close()
-			fmt.Fprintf(in, "PRAGMA synchronous=off; %s\n.system echo ready\n", script)
-			for lines := bufio.NewScanner(out); lines.Scan() && lines.Text() != "ready"; {
-			}
+			whileWriting(t, db, script)
 			if got, err := rows(db); !errors.Is(err, want) || err == nil && !slices.Equal(got, committed) {
 				t.Errorf("%.40q, %v", got, err)
 			}
