@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"jetway/balancer"
 	"jetway/internal/compat"
 	"jetway/internal/journal"
 	"jetway/proxy/http1"
@@ -116,7 +117,7 @@ const loggedTargetMax = 4 << 10
 
 // loggedTarget returns the part of the request target that is logged.
 func (l *Log) loggedTarget(o *Outcome) []byte {
-	t := hideUser(tenant.HideParameters(hideSessionIDs(o), l.TokenParameters))
+	t := tenant.HideParameters(hideSessionIDs(hideUser(o.Target), o.RoutingDecision), l.TokenParameters)
 	if i := bytes.IndexByte(t, '?'); l.HideQuery && i >= 0 {
 		t = t[:i+1]
 	}
@@ -141,9 +142,9 @@ func hideUser(target []byte) []byte {
 
 // hideSessionIDs returns the target without the values of path parameters that stand for a session cookie. If the
 // request has no cluster, any of them can.
-func hideSessionIDs(o *Outcome) []byte {
-	path, _, _ := bytes.Cut(o.Target, []byte("?"))
-	d, copied := o.RoutingDecision, 0
+func hideSessionIDs(target []byte, d *balancer.RoutingDecision) []byte {
+	path, _, _ := bytes.Cut(target, []byte("?"))
+	copied := 0
 	var hidden []byte
 	for name, value, end := http1.NextPathParameter(path, 0); end >= 0; name, value, end = http1.NextPathParameter(path, end) {
 		isSession := http1.EqualFold(name, "jsessionid") || d == nil || d.Cluster == nil || d.Cluster.Config.Affinity.IsSessionParameter(name)
@@ -152,9 +153,9 @@ func hideSessionIDs(o *Outcome) []byte {
 		}
 	}
 	if hidden == nil {
-		return o.Target
+		return target
 	}
-	return append(hidden, o.Target[copied:]...)
+	return append(hidden, target[copied:]...)
 }
 
 // tenantID returns the ID of the tenant. ok is false if the directory does not

@@ -90,6 +90,7 @@ func TestAccessLogHidesSessionIDs(t *testing.T) {
 	f(nil, "/cart;jsessionid=5F2A", "/cart;jsessionid=******")
 	f(cluster, "/a;v=1;JSESSIONID=5F2A/b;jsessionid=7?q=1", "/a;v=1;JSESSIONID=******/b;jsessionid=******?q=1")
 	f(nil, "/a;sid=1;jsessionid=", "/a;sid=******;jsessionid=")
+	f(nil, "http://user:se;cr=et@a.test/", "http://******@a.test/")
 	f(nil, "user:secret@a.test:443", "******@a.test:443")
 	f(cluster, "/a;sid=1;jsessionid=2", "/a;sid=******;jsessionid=******")
 	f(cluster, "/a?b;sid=1", "/a?b;sid=1")
