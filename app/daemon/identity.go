@@ -53,6 +53,11 @@ func nodeName(label, stateDir, before string) string {
 // checkStateReadable returns an error if a start would lack the name or the orders that a folder can have. A folder that this
 // user cannot even see counts as none, because the default can be in the home of another user.
 func checkStateReadable(stateDir string) error {
+	for _, dir := range []string{stateDir, filepath.Join(stateDir, store.FolderName)} {
+		if err := checkLink(dir); err != nil && stateDir != "" {
+			return err
+		}
+	}
 	if info, err := os.Stat(stateDir); err != nil || !info.IsDir() {
 		return nil
 	}
@@ -75,9 +80,18 @@ func checkReadable(stateDir, name string) error {
 		_, err = f.Read(make([]byte, 4096))
 	}
 	if err == nil || err == io.EOF || errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return checkLink(filepath.Join(stateDir, name))
 	}
 	return errUnreadable(err)
+}
+
+// checkLink returns an error for a link that leads nowhere, as to a volume that is not mounted.
+func checkLink(path string) error {
+	target, notLink := os.Readlink(path)
+	if _, err := os.Stat(path); notLink == nil && err != nil {
+		return errUnreadable(fmt.Errorf("%q is a link to %q: %w", path, target, errors.Unwrap(err)))
+	}
+	return nil
 }
 
 func errUnreadable(err error) error {

@@ -35,25 +35,26 @@ func TestNodeName(t *testing.T) {
 	}
 }
 
-// Root can read any file, so links that loop stand for closed ones.
+// Root can read any file, so links that lead nowhere stand for closed ones.
 func TestNoStartWithUnreadableState(t *testing.T) {
-	f := func(closed string, refuses bool) {
+	f := func(closed, target string, refuses bool) {
 		t.Helper()
 		dir := filepath.Join(t.TempDir(), "state")
 		path := filepath.Join(dir, closed)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.Symlink(path, path)); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.Symlink(target, path)); err != nil {
 			t.Fatal(err)
 		}
 		if err := checkStateReadable(dir); (err != nil) != refuses {
 			t.Errorf("%q: %v", closed, err)
 		}
 	}
-	f("node", true)
-	f("store", true)
-	f("store/1.records", true)
-	f("store/other", false)
-	f("sessions", false)
-	f("", false)
+	for _, name := range []string{"", "node", "store"} {
+		f(name, "gone", true)
+	}
+	f("store/1.records", "1.records", true)
+	f("store/other", "other", false)
+	f("sessions", "gone", false)
+	f("", t.TempDir(), false)
 }
 
 // TestSecondProcess: a second process with the same folder for state would damage it.
