@@ -79,6 +79,9 @@ func (k *orderKeeper) LookUpOtherNames(ctx context.Context, name string, ids []t
 	return nil
 }
 
+// IsCached implements order.Directory.
+func (k *orderKeeper) IsCached() bool { return k.lb.tenants.current().cache != nil }
+
 // FormerIDs implements order.Directory.
 func (k *orderKeeper) FormerIDs(name string) (ids []tenant.ID) {
 	u := k.lb.tenants.current()

@@ -38,6 +38,8 @@ type Directory interface {
 	RequireMissing(ctx context.Context, name string) error
 	// FormerIDs returns the tenants that have had a name here, and that are not deleted.
 	FormerIDs(name string) []tenant.ID
+	// IsCached reports whether Jetway knows only the tenants that it has looked up.
+	IsCached() bool
 	// LookUpOtherNames makes the cache of the directory say which of the other names of these tenants are in use now.
 	LookUpOtherNames(ctx context.Context, name string, ids []tenant.ID) error
 	// Drop makes the caches of the directory forget a tenant. It is quick.
@@ -81,6 +83,7 @@ func undecidedRecord(d orders.Deletion) store.Record {
 type remains struct {
 	IDs  []tenant.ID
 	Keys []tenant.KeyHash
+	Last tenant.ID `json:",omitempty"` // the one that has it in the cache
 }
 
 // DeletedTenant is the result of a deletion.
@@ -96,7 +99,8 @@ func deletions() Kind {
 			e.Store.Handle(topicUsesStore, e.answerUsesStore)
 			e.Store.Handle(topicServes, e.answerServes)
 			e.Store.Handle(topicRemains, func(ctx context.Context, name []byte) ([]byte, error) {
-				return json.Marshal(remains{e.formerIDs(string(name)), e.Router.Table().Tenants().KeysLeftInSource(ctx, string(name))})
+				return json.Marshal(remains{e.formerIDs(string(name)), e.Router.Table().Tenants().KeysLeftInSource(ctx, string(name)),
+					e.Router.Table().Tenants().WhoHas(string(name)).ID})
 			})
 			e.deleting.undecided = e.Store.Table(store.Kind{Name: undecidedKind, Reach: store.OneSite, Lifetime: 7 * 24 * time.Hour})
 			return store.Kind{Name: EndedKeys, KeepsOut: store.IsOn}
@@ -146,7 +150,7 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if c.State() == Upgrading {
 		return nil, Busy("Jetway is being upgraded;")
 	}
-	ids := c.formerIDs(name) // first, because the cache is about to forget it
+	ids, last := c.formerIDs(name), []tenant.ID{c.Router.Table().Tenants().WhoHas(name).ID} // first, because the cache is about to forget it
 	if err := c.Directory.RequireMissing(c, name); err != nil {
 		r, isRefusal := errors.AsType[*Refusal](err)
 		if now := c.Router.Table().Tenants().WhoHas(name).ID; isRefusal && r.Status == http.StatusConflict && id != 0 && now > 0 && now != id {
@@ -158,7 +162,7 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	for _, a := range c.Store.Ask(c, store.Question{Topic: topicRemains, Body: []byte(name), Reach: store.OneSite}).Answers {
 		var theirs remains
 		json.Unmarshal(a.Body, &theirs) // an earlier release says nothing
-		ids, keys = append(ids, theirs.IDs...), append(keys, theirs.Keys...)
+		ids, keys, last = append(ids, theirs.IDs...), append(keys, theirs.Keys...), append(last, theirs.Last)
 	}
 	if i := slices.IndexFunc(ids, func(known tenant.ID) bool { return float64(known) == float64(id) }); i >= 0 && !slices.Contains(ids, id) {
 		return nil, roundedIDRefusal(id, ids[i])
@@ -173,6 +177,7 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if id != 0 && owner != "" {
 		return nil, conflict(fmt.Errorf("id is %d, which tenant %s has; nothing is deleted", id, owner))
 	}
+	ids = c.withoutEarlier(name, ids, last)
 	if len(ids) == 0 && owner == "" && len(keys) == 0 {
 		c.Note("Jetway knows no tenant with this name; if that is no typo and no repeat, send DELETE /api/v1/tenants/" + name + "?id=ID")
 	}
@@ -191,6 +196,26 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	v := &DeletedTenant{Tenant: name, ID: slices.Max(ids).Public()}
 	c.confirmDeletion(name, v.ID)
 	return v, nil
+}
+
+// withoutEarlier leaves out the tenants that had a name before its last one, because a cache cannot tell whether they are only
+// renamed. ids are sorted. If no cache had one of them as last, that is the one with the highest number.
+func (c *Call) withoutEarlier(name string, ids, last []tenant.ID) []tenant.ID {
+	if len(ids) < 2 || !c.Directory.IsCached() {
+		return ids
+	}
+	if !slices.ContainsFunc(ids, func(id tenant.ID) bool { return id > 0 && slices.Contains(last, id) }) {
+		if last = slices.Clone(ids[len(ids)-1:]); last[0].IsOfText() { // their numbers have no order
+			return ids
+		}
+	}
+	return slices.DeleteFunc(ids, func(id tenant.ID) bool {
+		isEarlier := id > 0 && !slices.Contains(last, id)
+		if isEarlier {
+			c.Note(fmt.Sprintf("an earlier tenant with this name loses nothing, because it can be renamed; if it is gone too, send DELETE /api/v1/tenants/%s?id=%d", name, id))
+		}
+		return isEarlier
+	})
 }
 
 // otherIDRefusal refuses the deletion of id, because another tenant has the name now.

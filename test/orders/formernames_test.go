@@ -2,6 +2,7 @@ package orders
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -237,6 +238,30 @@ func TestDeletionOfEarlierID(t *testing.T) {
 		if got := r.all[0].api("DELETE", "/tenants/acme?id="+id); got.status != 409 || !strings.Contains(got.text, want) {
 			t.Errorf("ID %s: %d %s", id, got.status, got.text)
 		}
+	}
+}
+
+// TestDeletionSparesEarlierTenantOfName: it is renamed, and Jetway has not seen its new name.
+func TestDeletionSparesEarlierTenantOfName(t *testing.T) {
+	for _, refreshes := range []bool{false, true} {
+		t.Run(fmt.Sprint(refreshes), func(t *testing.T) {
+			r := startRenamed(t)
+			a, rows := r.all[0], map[string]string{"/tenants/other": `{"id": 1}`, "/tenants/apex": `{"id": 7}`}
+			r.set("acme", `{"id": 7}`)
+			a.must(t, "tenants state acme suspended")
+			withNext := maps.Clone(rows)
+			withNext["/tenants/acme"] = `{"id": 8}`
+			r.rows.Store(&withNext)
+			a.must(t, "tenants refresh acme")
+			a.get("acme.app.test")
+			if r.rows.Store(&rows); refreshes {
+				a.must(t, "tenants refresh acme")
+			}
+			if out := a.must(t, "tenants remove acme -o json"); !strings.Contains(out, `"id": 8`) || !strings.Contains(out, "acme?id=7") {
+				t.Error(out)
+			}
+			a.expect(t, "apex", "403")
+		})
 	}
 }
 
