@@ -23,7 +23,7 @@ type Config struct {
 	Limits Limits `key:"loadbalancer.limits"`
 	// one line for each request, without cookies and Authorization
 	AccessLog accesslog.Config `key:"loadbalancer.access_log"`
-	// proxies whose forwarding headers (X-Forwarded-*, Forwarded, X-Real-IP, X-Request-Id) and tenant headers Jetway
+	// proxies whose forwarding headers (X-Forwarded-*, Forwarded, X-Request-Id; X-Real-IP is only passed on, and names no client) and tenant headers Jetway
 	// accepts; it replaces those of all other clients. A proxy that sends only Forwarded must remove X-Forwarded-*, or clients choose their address.
 	// After an empty item in X-Forwarded-For, the client is not known
 	TrustedProxies []netip.Prefix `key:"loadbalancer.trusted_proxies"`

@@ -16,7 +16,7 @@ import (
 type CacheConfig struct {
 	// sql, http: age at which Jetway refreshes an entry; it uses the old entry meanwhile.
 	// `jetway status` reports an outage until the next lookup works, and can warn of missing hosts after many deletions.
-	// With a single cached tenant, its rename can look like an outage
+	// With a single cached tenant, its rename or deletion can look like an outage
 	TTL time.Duration `key:"ttl" default:"5m" min:"1ms"`
 	// how long Jetway remembers that a tenant does not exist
 	NegativeTTL time.Duration `key:"negative_ttl" default:"10s" min:"1ms"`

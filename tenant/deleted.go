@@ -218,7 +218,7 @@ func (l *List) ReturningTenant(next *List) (first string) {
 	}
 	for name, deleted := range l.Deletions() {
 		was, before := l.Lookup([]byte(name), 0)
-		if is, after := next.Lookup([]byte(name), 0); before != Unknown && after == Known && is.ID == deleted.ID && was.ID != is.ID && (first == "" || name < first) {
+		if is, after := next.Lookup([]byte(name), 0); before != Unknown && after != Unknown && is.ID == deleted.ID && was.ID != is.ID && (first == "" || name < first) {
 			first = name
 		}
 	}

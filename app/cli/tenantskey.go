@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,6 +20,7 @@ import (
 
 	"jetway/app/admin"
 	"jetway/app/config"
+	"jetway/app/daemon"
 	"jetway/app/order"
 	"jetway/internal/command"
 	"jetway/internal/files"
@@ -154,6 +156,9 @@ func tenantsKeyAdd() *cobra.Command {
 			id := tenant.KeyOf(k.Tenant, int64(all.Entries[i].ID))
 			edit.Owner, edit.Who = k.Tenant, tenant.Who{ID: id, Since: all.List.DeletedAt(id)}
 		}
+		if err := requireKeysFile(file); err != nil {
+			return err
+		}
 		unlock, err := files.LockFoldersOf(0, t.Directory.KeysFile)
 		if err != nil {
 			return err
@@ -171,6 +176,19 @@ func tenantsKeyAdd() *cobra.Command {
 		return requireReloading(c, file)
 	}
 	return c
+}
+
+// requireKeysFile refuses to begin a new keys file in place of a lost one, because Jetway would then end the keys that it still has.
+func requireKeysFile(file string) error {
+	cfg, err := config.Outline(file)
+	if err != nil {
+		return nil
+	}
+	path := cfg.Tenants.Directory.KeysFile
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) && daemon.KeysLastUsed(cfg) > 0 {
+		return fmt.Errorf("the keys file %q is gone, and a new one would end its keys; restore it, or create an empty one to begin again", path)
+	}
+	return nil
 }
 
 // printNewKey prints a key, and its ID. If the first fails, the user needs the ID to remove the key.
@@ -341,7 +359,7 @@ needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
 		} else if err == nil {
 			return nil // the order has ended the key, whatever becomes of the file
 		}
-		fmt.Fprintf(c.ErrOrStderr(), "no running Jetway was told: %v\nIt ends the key for good at its next start or reload, unless an older copy replaces the whole folder of the keys file; then run \"jetway tenants key revoke %s\" (warning)\n", err, hash)
+		fmt.Fprintf(c.ErrOrStderr(), "no running Jetway was told: %v\nIt ends the key for good at its next start or reload, unless a deployment removes the hidden files beside the keys file; then run \"jetway tenants key revoke %s\" (warning)\n", err, hash)
 		return requireReloading(c, cl.file)
 	}
 	return c

@@ -22,8 +22,9 @@ stay. A later tenant with its name inherits only what the configuration has for
 this name, such as a plan or a password.
 
 In a CSV file its line stays as a comment, so that no other tenant gets its ID.
-If Jetway does not run, it deletes the rest at its start. From a YAML file, a
-database or a service, remove the tenant first; then Jetway must run.
+If Jetway does not run, it deletes the rest at its start, unless older files have
+brought the tenant and its keys back by then. From a YAML file, a database or a
+service, remove the tenant first; then Jetway must run.
 
 With a database or service, do this before another tenant gets the name. Later
 it is refused.`,

@@ -173,17 +173,25 @@ func saveKeyCount(cfg *config.Config) error {
 // checkKeysSinceLastStart is checkKeysShrink for a new process, which can only warn. There is no copy of the file, because
 // that would bring back the keys that an operator has removed since.
 func checkKeysSinceLastStart(cfg *config.Config) error {
-	if cfg.StateDir == "" {
-		return nil
-	}
-	var last string
-	var before int
-	text, _ := files.ReadMax(filepath.Join(cfg.StateDir, lastKeys), 8<<10) // without it, there is nothing to compare
-	file, _ := filepath.Abs(cfg.Tenants.Directory.KeysFile)
-	if _, err := fmt.Sscanf(string(text), "%q %d\n", &last, &before); err != nil || last != file {
+	before := KeysLastUsed(cfg)
+	if before == 0 {
 		return nil
 	}
 	return checkKeysLost(cfg, before-cfg.OfFiles.Keys.Len(), before)
+}
+
+// KeysLastUsed returns how many keys the keys file had when Jetway last used it; 0: that is not known.
+func KeysLastUsed(cfg *config.Config) (before int) {
+	if cfg.StateDir == "" {
+		return 0
+	}
+	var last string
+	text, _ := files.ReadMax(filepath.Join(cfg.StateDir, lastKeys), 8<<10) // without it, there is nothing to compare
+	file, _ := filepath.Abs(cfg.Tenants.Directory.KeysFile)
+	if _, err := fmt.Sscanf(string(text), "%q %d\n", &last, &before); err != nil || last != file {
+		return 0
+	}
+	return before
 }
 
 // checkLeftKeys refuses a new tenant that would get keys which were there before it.

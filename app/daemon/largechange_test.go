@@ -191,7 +191,7 @@ services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], ` + inService + `
 
 func TestOlderCopyWithReusedNameWaits(t *testing.T) {
 	const text = `tenants: {directory: {file: t.csv}}, services: {app: {hosts: [app.test], members: ["192.0.2.2:80"]}}`
-	const older = "name,id\nacme,1\nmega,5\n"
+	older := "name,id,active\nacme,1,\nmega,5,\n"
 	f := func(now string, waits bool) {
 		t.Helper()
 		file, err := tenant.ParseCSVFile(older, new(tenant.Columns))
@@ -204,9 +204,11 @@ func TestOlderCopyWithReusedNameWaits(t *testing.T) {
 			t.Errorf("with %q: %q", now, got)
 		}
 	}
-	f("mega,6\n", true)
-	f("mega,5\n", false)
+	f("mega,6,\n", true)
+	f("mega,5,\n", false)
 	f("", false)
+	older = "name,id,active\nacme,1,\nmega,5,no\n"
+	f("mega,6,\n", true)
 }
 
 // TestRenameOfListedTenantWaits: the lists of the configuration go by name, so they do not follow the ID.

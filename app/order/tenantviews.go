@@ -168,8 +168,9 @@ func tenantCommands(state, pause, resume, refresh, keep, drop *Op) []Command {
 Browsers get a page with the message. Requests in flight and open WebSockets go
 on. If the directory has a stricter state, that one counts.
 
-A load balancer that lacks the tenant, as with a new folder, can give the state
-to its name, and so to a later tenant.
+A load balancer that lacks the tenant, as with a new folder or while the directory
+is down, gives the state to its name. Run "jetway tenants refresh" before a rename,
+or the state stays with the name.
 
 A state counts only for requests in which the service finds the tenant. Lists
 show the state for all services, even if each service has its own.`,

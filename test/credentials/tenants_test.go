@@ -67,6 +67,20 @@ func TestKeysEndWithTheirTenant(t *testing.T) {
 }
 
 // TestNoStateOfEarlierRequest: an ambiguous request does not get the state of a tenant whose request came before it.
+func TestNoNewKeysFileInPlaceOfLostOne(t *testing.T) {
+	harness.Thorough(t)
+	s := startWithKeys(t, "", "")
+	t.Setenv("STATE_DIRECTORY", filepath.Join(s.Dir, "state"))
+	s.run(t, "reload") // then the number of keys is saved
+	if err := os.Remove(filepath.Join(s.Dir, "api-keys.csv")); err != nil {
+		t.Fatal(err)
+	}
+	if out, ok := command(t, s.Jetway, "", "tenants", "key", "add", "acme"); ok || !strings.Contains(out, "is gone") {
+		t.Error(out)
+	}
+	s.expect(t, "GET api.test/"+apiKey+"b1", 200)
+}
+
 func TestNoStateOfEarlierRequest(t *testing.T) {
 	t.Parallel()
 	s := startWithKeys(t, "  directory: {file: tenants.csv, state_column: state}", "",
