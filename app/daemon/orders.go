@@ -18,6 +18,7 @@ import (
 	"jetway/app/migrate"
 	"jetway/app/order"
 	"jetway/app/standby"
+	"jetway/app/usage"
 	"jetway/internal/loop"
 	"jetway/internal/problem"
 	"jetway/internal/store"
@@ -195,7 +196,7 @@ func (k *orderKeeper) restore(dir string) {
 	lb, cfg := k.lb, k.lb.reloader.current.Load()
 	var disk store.Disk
 	if dir != "" {
-		k.folder = store.Folder{Path: filepath.Join(dir, store.FolderName), WasUsed: migrate.IsRaised(dir), ReadOnly: cfg.StateDir == ""}
+		k.folder = store.Folder{Path: filepath.Join(dir, store.FolderName), WasUsed: migrate.IsRaised(dir), ReadOnly: cfg.StateDir == "", Beside: filepath.Join(dir, usage.Folder)}
 		disk = &k.folder
 	}
 	k.book.UseStore(cfg.Tenants.Directory.Store)

@@ -33,6 +33,8 @@ type Folder struct {
 	WasUsed bool
 	// ReadOnly says that this process must not write there.
 	ReadOnly bool
+	// Beside is another folder whose loss or restore counts as a restore of this one; empty: none.
+	Beside string
 
 	file     *os.File         // nil: the next batch begins one
 	length   int64            // of the part of file that counts

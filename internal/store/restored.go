@@ -25,6 +25,7 @@ import (
 const (
 	originalFile   = "original"
 	originalFormat = "jetway original 1\n%s %s %d\n" // its files.Identity, the boot or stopped, and Unix milliseconds
+	besideMark     = "beside\n"                      // follows if Folder.Beside has such a file too
 	stopped        = "stopped"
 	restoresKind   = "restores"
 	markEvery      = time.Hour
@@ -140,13 +141,28 @@ func (f *Folder) copiedSince(boot string) (since int64, isCopy bool) {
 	var was, state string
 	fmt.Fscanf(file, originalFormat, &was, &state, &since) // a damaged one counts as a copy
 	is, err := files.Identity(file)
-	return since, err != nil || is != was || state != stopped && state != boot
+	isCopy = err != nil || is != was || state != stopped && state != boot
+	if text, _ := files.ReadMax(file.Name(), 1<<10); f.Beside != "" && strings.HasSuffix(string(text), besideMark) {
+		// Without its file, the time is 0.
+		if at, isOther := (&Folder{Path: f.Beside}).copiedSince(boot); isOther || at < since {
+			return min(at, since), true
+		}
+	}
+	return since, isCopy
 }
 
 // markOriginal writes a new file each time, so that an older one that is copied over it does not fit. After an error, the
 // next start can only take the folder for a backup.
 func (f *Folder) markOriginal(state string) {
-	path := filepath.Join(f.Path, originalFile)
+	now, end := time.Now().UnixMilli(), ""
+	if _, missing := os.Stat(f.Beside); missing == nil && markOriginal(f.Beside, stopped, now, "") == nil {
+		end = besideMark
+	}
+	markOriginal(f.Path, state, now, end)
+}
+
+func markOriginal(dir, state string, now int64, end string) error {
+	path := filepath.Join(dir, originalFile)
 	old, missing := os.OpenFile(path, os.O_WRONLY|syscall.O_NOFOLLOW, 0)
 	if missing == nil {
 		defer old.Close()
@@ -154,11 +170,12 @@ func (f *Folder) markOriginal(state string) {
 	err := files.Replace(path, 0o600, time.Time{}, func(to *os.File) error {
 		identity, err := files.Identity(to)
 		if err == nil {
-			_, err = fmt.Fprintf(to, originalFormat, identity, state, time.Now().UnixMilli())
+			_, err = fmt.Fprintf(to, originalFormat+end, identity, state, now)
 		}
 		return err
 	})
 	if err == nil && missing == nil { // a backup of hard links still has that file, whose identity must not fit any more
 		old.WriteAt([]byte("x"), int64(strings.Index(originalFormat, "%")))
 	}
+	return err
 }

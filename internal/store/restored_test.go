@@ -39,6 +39,32 @@ func TestFolderKnowsThatItIsACopy(t *testing.T) {
 	f("that backup", "one", true)
 }
 
+func TestFolderBesideIsACopy(t *testing.T) {
+	folder := &Folder{Path: t.TempDir(), Beside: filepath.Join(t.TempDir(), "usage")}
+	f := func(what string, want bool) {
+		t.Helper()
+		if _, got := folder.copiedSince("one"); got != want {
+			t.Errorf("%s: a copy: %v, want %v", what, got, want)
+		}
+		folder.markOriginal(stopped)
+	}
+	folder.markOriginal(stopped)
+	os.Mkdir(folder.Beside, 0o700)
+	f("it is new", false)
+	path := filepath.Join(folder.Beside, originalFile)
+	older, _ := os.ReadFile(path)
+	f("it has stayed", false)
+	os.WriteFile(path, older, 0o600)
+	f("a backup is unpacked over it", true)
+	markOriginal(folder.Beside, stopped, time.Now().Add(time.Hour).UnixMilli(), "")
+	f("a crash came between the two marks", false)
+	markOriginal(folder.Beside, stopped, 1, "")
+	f("an earlier one is moved back", true)
+	os.RemoveAll(folder.Beside)
+	f("it is gone", true)
+	f("that was noticed before", false)
+}
+
 func TestDamageRaisesDoubt(t *testing.T) {
 	s := New(Options{})
 	if s.Load(&Folder{Path: t.TempDir(), WasUsed: true}); s.DoubtedAt() == 0 {
