@@ -27,7 +27,8 @@ brought the tenant and its keys back by then. From a YAML file, a database or a
 service, remove the tenant first; then Jetway must run.
 
 With a database or service, do this before another tenant gets the name. Later
-it is refused.`,
+it is refused. If a renamed tenant has had the name before, do not repeat the
+command, because that deletes this one too.`,
 		Example: "  jetway tenants remove acme.com"}
 	editsTenants(c, requireTenantName, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
 		err := f.Delete(args[0], time.Now())

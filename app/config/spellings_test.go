@@ -49,7 +49,7 @@ func TestSpellings(t *testing.T) {
 	if c, err := parseService(`hosts: ["a.test/x,y"]`); err != nil || len(c.Clusters[0].Hosts) != 1 {
 		t.Errorf("a path with a comma is split: %v", err)
 	}
-	for form, want := range map[string]string{"allow_from: ${EMPTY}": "instead of the list", `allow_from: ["${EMPTY}"]`: "is wrong", "allow_from: ${UNSET}": "is not set",
+	for form, want := range map[string]string{"allow_from: ${EMPTY}": `variable "EMPTY" of the list`, `allow_from: ["${EMPTY}"]`: "is wrong", "allow_from: ${UNSET}": "is not set",
 		"allow_from: 10.0.0.0/8 nowhere": `"nowhere" is wrong`, "affinity: {cookies: off}": "instead of the list", "limits: {body: 10m}": "10MiB or 10MB"} {
 		if _, err := parseService(host + form); !strings.Contains(fmt.Sprint(err), want) || !strings.Contains(fmt.Sprint(err), "f:8:") {
 			t.Errorf("%s: got %v, want %s", form, err, want)

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"jetway/app/usage"
 	"jetway/internal/files"
 	"jetway/internal/store"
 )
@@ -53,7 +54,7 @@ func nodeName(label, stateDir, before string) string {
 // checkStateReadable returns an error if a start would lack the name or the orders that a folder can have. A folder that this
 // user cannot even see counts as none, because the default can be in the home of another user.
 func checkStateReadable(stateDir string) error {
-	for _, dir := range []string{stateDir, filepath.Join(stateDir, store.FolderName)} {
+	for _, dir := range []string{stateDir, filepath.Join(stateDir, store.FolderName), filepath.Join(stateDir, usage.Folder)} {
 		if err := checkLink(dir); err != nil && stateDir != "" {
 			return err
 		}

@@ -48,7 +48,7 @@ func TestNoStartWithUnreadableState(t *testing.T) {
 			t.Errorf("%q: %v", closed, err)
 		}
 	}
-	for _, name := range []string{"", "node", "store"} {
+	for _, name := range []string{"", "node", "store", "usage"} {
 		f(name, "gone", true)
 	}
 	f("store/1.records", "1.records", true)

@@ -177,7 +177,10 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if id != 0 && owner != "" {
 		return nil, conflict(fmt.Errorf("id is %d, which tenant %s has; nothing is deleted", id, owner))
 	}
-	ids = c.withoutEarlier(name, ids, last)
+	ids, err := c.withoutEarlier(name, ids, last)
+	if err != nil {
+		return nil, err
+	}
 	if len(ids) == 0 && owner == "" && len(keys) == 0 {
 		c.Note("Jetway knows no tenant with this name; if that is no typo and no repeat, send DELETE /api/v1/tenants/" + name + "?id=ID")
 	}
@@ -199,15 +202,14 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 }
 
 // withoutEarlier leaves out the tenants that had a name before its last one, because a cache cannot tell whether they are only
-// renamed. ids are sorted. If no cache had one of them as last, that is the one with the highest number.
-func (c *Call) withoutEarlier(name string, ids, last []tenant.ID) []tenant.ID {
-	if len(ids) < 2 || !c.Directory.IsCached() {
-		return ids
+// renamed. If no cache has had one of several as last, it refuses.
+func (c *Call) withoutEarlier(name string, ids, last []tenant.ID) ([]tenant.ID, error) {
+	public := slices.DeleteFunc(slices.Clone(ids), func(id tenant.ID) bool { return id <= 0 })
+	if len(public) < 2 || !c.Directory.IsCached() {
+		return ids, nil
 	}
-	if !slices.ContainsFunc(ids, func(id tenant.ID) bool { return id > 0 && slices.Contains(last, id) }) {
-		if last = slices.Clone(ids[len(ids)-1:]); last[0].IsOfText() { // their numbers have no order
-			return ids
-		}
+	if !slices.ContainsFunc(public, func(id tenant.ID) bool { return slices.Contains(last, id) }) {
+		return nil, conflict(fmt.Errorf("nothing is deleted, because the tenants %d have had this name, and some can be only renamed; send DELETE /api/v1/tenants/%s?id=ID", public, name))
 	}
 	return slices.DeleteFunc(ids, func(id tenant.ID) bool {
 		isEarlier := id > 0 && !slices.Contains(last, id)
@@ -215,7 +217,7 @@ func (c *Call) withoutEarlier(name string, ids, last []tenant.ID) []tenant.ID {
 			c.Note(fmt.Sprintf("an earlier tenant with this name loses nothing, because it can be renamed; if it is gone too, send DELETE /api/v1/tenants/%s?id=%d", name, id))
 		}
 		return isEarlier
-	})
+	}), nil
 }
 
 // otherIDRefusal refuses the deletion of id, because another tenant has the name now.

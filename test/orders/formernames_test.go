@@ -256,8 +256,10 @@ func TestDeletionSparesEarlierTenantOfName(t *testing.T) {
 			a.get("acme.app.test")
 			if r.rows.Store(&rows); refreshes {
 				a.must(t, "tenants refresh acme")
-			}
-			if out := a.must(t, "tenants remove acme -o json"); !strings.Contains(out, `"id": 8`) || !strings.Contains(out, "acme?id=7") {
+				if got := a.api("DELETE", "/tenants/acme"); got.status != 409 || !strings.Contains(got.text, "[7 8]") {
+					t.Errorf("without a cached tenant: %d %s", got.status, got.text)
+				}
+			} else if out := a.must(t, "tenants remove acme -o json"); !strings.Contains(out, `"id": 8`) || !strings.Contains(out, "acme?id=7") {
 				t.Error(out)
 			}
 			a.expect(t, "apex", "403")
