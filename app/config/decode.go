@@ -373,7 +373,7 @@ func (d *decoder) text(k *key, n *yaml.Node) (text string, expanded, ok bool) {
 		if n.Style&(yaml.FoldedStyle|yaml.LiteralStyle) != 0 {
 			what += ` (a block needs ">-")`
 		} else if expanded && strings.HasSuffix(text, "\n") {
-			what += " (its variable has a line end at the end)"
+			what += " (its variable ends with a new line)"
 		}
 		d.problem(n, what, expected)
 		return "", false, false
