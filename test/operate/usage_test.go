@@ -272,6 +272,10 @@ services:
 	lbs[1] = boot(1)
 	only0.Store(false)
 	goOn()
+	harness.Eventually(t, "a retry since the last upgrade", func() bool {
+		_, near := lbs[0].Get("/api/v1/domains")
+		return strings.Count(near, `"retries": 0`) < strings.Count(near, `"retries"`)
+	})
 	done.Store(true)
 	clients.Wait()
 	for _, lb := range lbs[:2] {
@@ -285,10 +289,8 @@ services:
 	if other := bills(t, "--admin", "unix:"+lbs[2].Socket()); len(other) > 0 {
 		t.Errorf("the other site bills %v", other)
 	}
-	_, far := lbs[2].Get("/api/v1/domains")
-	_, near := lbs[0].Get("/api/v1/domains")
-	if strings.Count(near, `"retries": 0`) == strings.Count(near, `"retries"`) || !strings.Contains(far, `"2xx": `) {
-		t.Errorf("no retry, or no request at the other site:\n%s\n%s", near, far)
+	if _, far := lbs[2].Get("/api/v1/domains"); !strings.Contains(far, `"2xx": `) {
+		t.Errorf("no request at the other site:\n%s", far)
 	}
 	t.Logf("%v", books.of)
 }
