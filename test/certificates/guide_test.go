@@ -158,20 +158,30 @@ func (r *reader) release() {
 	r.save(usual)
 }
 
-// useNewVersion sends requests for a tenant that the release has taken.
+// useNewVersion sends requests for a tenant that the release has taken. By chance, its first step can have none, and the guide says what to do then.
 func (r *reader) useNewVersion(ctx context.Context) {
 	url := ""
-	for i := 0; ctx.Err() == nil; i++ {
-		if url != "" {
-			r.get(firstAddress, url)
-			time.Sleep(2 * time.Millisecond) // the pace of the load
-			continue
-		}
-		candidate := fmt.Sprintf("https://t%d.app.example.com/", i%smallTenants)
-		if _, out := r.first.try("jetway explain GET " + candidate); strings.Contains(out, ":8081") {
-			url = candidate
+	for url == "" && ctx.Err() == nil {
+		_, before := r.first.try("jetway release status")
+		if url = r.takenTenant(); url == "" && strings.Contains(before, "at 10%") {
+			r.first.try("jetway release advance app")
 		}
 	}
+	for ctx.Err() == nil {
+		r.get(firstAddress, url)
+		time.Sleep(2 * time.Millisecond) // the pace of the load
+	}
+}
+
+// takenTenant returns the URL of a small tenant that has the new version; empty: none has.
+func (r *reader) takenTenant() string {
+	for i := range smallTenants {
+		url := fmt.Sprintf("https://t%d.app.example.com/", i)
+		if _, out := r.first.try("jetway explain GET " + url); strings.Contains(out, ":8081") {
+			return url
+		}
+	}
+	return ""
 }
 
 func (r *reader) secondBalancer() {
