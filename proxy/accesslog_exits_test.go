@@ -85,8 +85,8 @@ func TestAccessLogOfEarlyEnds(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "access.log")
 	p := startProxy(t, func(c *Config) { c.AccessLog = accesslog.Config{Path: path, Format: accesslog.JSON} }, startMember(t, func(c net.Conn) { c.Close() }))
 	type line struct {
-		Method, Target, Host string
-		BytesIn              int `json:"bytes_in"`
+		Method, Target, Host, Proto string
+		BytesIn                     int `json:"bytes_in"`
 	}
 	seen := 0
 	f := func(request, method, target, host string) (got line) {
@@ -112,9 +112,38 @@ func TestAccessLogOfEarlyEnds(t *testing.T) {
 	f("GET /bad HTTP/1.1\r\nA b: c\r\nHost: a.test\r\n\r\n", "GET", "/bad", "a.test")
 	f("GET /half HTTP/1.1\r\nHost: a.te", "GET", "/half", "")
 	f("GET /none HTTP/1.1\r\n\r\nHost: body.test\r\n", "GET", "/none", "")
+	if got := f("GET /old HTTP/1.0\r\nCookie: "+long, "GET", "/old", ""); got.Proto != "HTTP/1.0" {
+		t.Errorf("HTTP/1.0 is logged as %q", got.Proto)
+	}
 	upload := "POST /cut HTTP/1.1\r\nHost: a.test\r\nContent-Length: 60000\r\n\r\n" + long
 	if got := f(upload, "POST", "/cut", "a.test"); got.BytesIn != len(upload) {
 		t.Errorf("%d of %d bytes are logged", got.BytesIn, len(upload))
+	}
+}
+
+func TestAccessLogOfRefusedStreams(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "access.log")
+	p := startCluster(t, func(c *Config) {
+		c.Listeners[0].HTTP2, c.AccessLog = HTTP2Always, accesslog.Config{Path: path, Format: accesslog.JSON}
+	}, balancer.ClusterConfig{}, nil)
+	c := harness.DialHTTP2(t, p.address, "")
+	c.Get(1, "A.test:80", "/big", "cookie", strings.Repeat("x", 20000), "cookie", strings.Repeat("y", 20000))
+	c.Get(3, "b.test", "/bad", "connection", "close")
+	harness.Eventually(t, "both lines", func() bool {
+		b, _ := os.ReadFile(path)
+		return strings.Count(string(b), "\n") == 2
+	})
+	b, _ := os.ReadFile(path)
+	for line := range strings.Lines(string(b)) {
+		type asked struct {
+			Method, Target, Host string
+			Status               int
+		}
+		var got asked
+		if json.Unmarshal([]byte(line), &got); got != (asked{"GET", "/big", "a.test", 431}) && got != (asked{"GET", "/bad", "b.test", 400}) {
+			t.Error(line)
+		}
 	}
 }
 

@@ -85,6 +85,7 @@ func (c *clientConn) serveStream(s *http2.Stream) { c.serveStreamFrom(c.addr, s,
 type requestStream interface {
 	net.Conn
 	IsSmall() bool
+	Asked() string
 	WhenCancelled(func())
 }
 
@@ -109,7 +110,7 @@ func (c *clientConn) serveStreamFrom(addr netip.Addr, s requestStream, f fault) 
 		sc.addr, sc.addrText, sc.headerRulesConfig = addr, addr.String(), nil
 	}
 	if f != noFault {
-		sc.serveExchange(c.server.activeConfig.Load(), nil, f)
+		sc.serveExchange(c.server.activeConfig.Load(), []byte(s.Asked()), f)
 		return
 	}
 	if sc.fill(headBuffer) == nil { // the request has arrived

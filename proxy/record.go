@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"sync"
@@ -83,6 +84,9 @@ func (x *exchange) record() {
 	}
 	if a := r.refused; a != nil {
 		x.outcome.Method, x.outcome.Target, x.outcome.Host = a.method, a.target, a.host
+		if a.isHTTP10 {
+			x.outcome.Protocol = "HTTP/1.0"
+		}
 	}
 	if r.trace.settings != nil {
 		x.outcome.TraceID = r.trace.Trace[:]
@@ -104,11 +108,15 @@ func (x *exchange) record() {
 }
 
 // asked is what the access log says of a request with invalid or incomplete headers. Nothing else may rely on it.
-type asked struct{ method, target, host []byte }
+type asked struct {
+	method, target, host []byte
+	isHTTP10             bool
+}
 
 func (r *request) describeRefused() {
 	if len(r.head.Host) == 0 && r.config.accessLog != nil {
-		r.refused = new(asked)
+		line, _, _ := bytes.Cut(r.sentHead, []byte("\r\n"))
+		r.refused = &asked{isHTTP10: bytes.HasSuffix(line, []byte(" HTTP/1.0"))}
 		r.refused.method, r.refused.target, r.refused.host = http1.Describe(r.sentHead)
 	}
 }

@@ -275,6 +275,14 @@ func (h *headerReader) finishRequest(end bool) {
 	h.text = append(h.text, "\r\n"...)
 }
 
+// asked returns the first line and the host of an invalid request, for http1.Describe. It lacks the end of headers, so it is no request.
+func (h *headerReader) asked() string {
+	if h.problem == 0 || h.method == "" {
+		return ""
+	}
+	return h.method + " " + h.path + " HTTP/1.1\r\nhost: " + h.authority + "\r\n"
+}
+
 // finishResponse completes the headers of the response on a stream. end says that it has
 // no body.
 func (h *headerReader) finishResponse(end bool, s *Stream) {

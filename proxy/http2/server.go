@@ -123,7 +123,7 @@ func (c *Conn) endRequestLocked() error {
 	h.finishRequest(c.block.end)
 	s = newStream(c, id)
 	s.hasHeaders, s.received, s.fault, s.urgency = true, c.block.end, h.problem, h.urgency
-	s.method, s.length, s.chunked, s.websocket = h.method, h.length, h.chunked, h.websocket
+	s.method, s.length, s.chunked, s.websocket, s.asked = h.method, h.length, h.chunked, h.websocket, h.asked()
 	s.addSecrets(h.secrets)
 	if s.small = s.received && len(h.text) < SmallBuffer && c.config.SmallBuffers != nil; s.small {
 		s.in.pool = c.config.SmallBuffers

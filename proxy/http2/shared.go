@@ -40,6 +40,9 @@ func (h *Head) Add(name, value string) bool {
 // Method returns the method of the request.
 func (h *Head) Method() string { return h.reader.method }
 
+// Asked is Stream.Asked.
+func (h *Head) Asked() string { return h.reader.asked() }
+
 // Length returns its Content-Length; -1: it has none.
 func (h *Head) Length() int64 { return h.reader.length }
 

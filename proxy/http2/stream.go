@@ -29,6 +29,7 @@ type Stream struct {
 	id       uint32
 
 	method    string
+	asked     string
 	fault     http1.Error // why the headers of a request are invalid; 0: they are valid
 	urgency   uint8       // 0 to 7, the most urgent first (RFC 9218, 4.1)
 	websocket bool        // the client wants to use the stream as a WebSocket connection (RFC 8441)
@@ -124,6 +125,9 @@ func (s *Stream) addInputLocked(b []byte) {
 
 // Fault returns why the headers of the request are invalid; 0: they are valid.
 func (s *Stream) Fault() http1.Error { return s.fault }
+
+// Asked returns what a request with a Fault seems to ask for, see http1.Describe.
+func (s *Stream) Asked() string { return s.asked }
 
 // IsSmall reports whether the whole request has arrived, and has less than SmallBuffer bytes.
 func (s *Stream) IsSmall() bool { return s.small }

@@ -125,6 +125,14 @@ func (s *Stream) linger() {
 // Fault returns why the headers of the request are invalid; 0: they are valid.
 func (s *Stream) Fault() http1.Error { return s.fault }
 
+// Asked returns what a request with a Fault seems to ask for, see http1.Describe.
+func (s *Stream) Asked() string {
+	if s.fault == 0 { // head can still be that of another request
+		return ""
+	}
+	return s.head.Asked()
+}
+
 // TimedOut reports whether they have not arrived within Config.HeaderTimeout.
 func (s *Stream) TimedOut() bool { return s.timedOut }
 
