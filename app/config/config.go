@@ -39,6 +39,7 @@ import (
 	"jetway/discovery/gossip"
 	"jetway/internal/compat"
 	"jetway/internal/files"
+	"jetway/internal/pemfile"
 	"jetway/proxy"
 	"jetway/proxy/filter"
 	"jetway/proxy/trace"
@@ -155,7 +156,11 @@ type Config struct {
 	fileFingerprints  map[string]fileFingerprint
 	filesOfFilters    map[string]string
 	clientAuthorities map[string][]string
+	authorities       map[string]pemfile.Periods
 }
+
+// Authorities returns when the certificates are valid that the configuration trusts, by their files.
+func (c *Config) Authorities() map[string]pemfile.Periods { return c.authorities }
 
 // Tenants says how to identify tenants, and where they are stored.
 type Tenants struct {
@@ -221,6 +226,12 @@ func load(path string, data []byte, changed time.Time, savedIn string) (*Config,
 	}
 	if len(d.problems) > 0 {
 		return nil, d.problems.sortAndCompact()
+	}
+	c.authorities = map[string]pemfile.Periods{}
+	for checkAndPath := range d.checked {
+		if path := checkAndPath[1]; checkAndPath[0] == "certificates" {
+			c.authorities[path] = pemfile.ReadPeriods(path)
+		}
 	}
 	for _, path := range []string{c.tenantsFile, c.Tenants.Directory.KeysFile} {
 		if info, err := os.Stat(path); err == nil && info.ModTime().After(c.ModifiedAt) {

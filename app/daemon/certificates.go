@@ -104,6 +104,24 @@ func endingCertificates(cfg *config.Config, now time.Time) (lines []string) {
 			lines = append(lines, use+": "+what)
 		}
 	}
+	lines = append(lines, endingAuthorities(cfg.Authorities(), now)...)
 	slices.Sort(lines)
+	return lines
+}
+
+// authorityWarningTime is long, because all that an authority has signed must be replaced with it.
+const authorityWarningTime = 30 * 24 * time.Hour
+
+// endingAuthorities describes the files of trusted certificates that verify nothing, now or soon.
+func endingAuthorities(files map[string]pemfile.Periods, now time.Time) (lines []string) {
+	for path, periods := range files {
+		if why := periods.WhyUseless(now); why != "" {
+			lines = append(lines, fmt.Sprintf("%q %s", path, why))
+		} else if len(periods) == 0 {
+			continue
+		} else if last := periods.Last(); last.End.Sub(now) < min(authorityWarningTime, last.End.Sub(last.Begin)/4) {
+			lines = append(lines, fmt.Sprintf("the last trusted certificate in %q expires on %s", path, last.End.UTC().Format(time.RFC3339)))
+		}
+	}
 	return lines
 }

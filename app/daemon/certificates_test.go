@@ -3,6 +3,7 @@ package daemon
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,6 +33,22 @@ func TestEndingCertificates(t *testing.T) {
 			t.Errorf("%v before the end: %q", left, got)
 		}
 	}
+}
+
+func TestEndingAuthority(t *testing.T) {
+	cert, certPEM, _ := harness.Certificate(t, "ca.test")
+	_, lb := loadWithFiles(t, map[string]string{"ca.pem": certPEM,
+		"loadbalancer.conf": `services: {app: {hosts: [lb.test], members: ["192.0.2.1:80"], member_tls: {ca_file: ca.pem}}}`})
+	f := func(now time.Time, want string) {
+		t.Helper()
+		if got := strings.Join(endingCertificates(lb.reloader.current.Load(), now), ""); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("at %v: %q, want %q", now, got, want)
+		}
+	}
+	f(cert.NotBefore.Add(-time.Hour), "not valid before")
+	f(cert.NotBefore.Add(time.Minute), "")
+	f(cert.NotAfter.Add(-time.Minute), "expires on")
+	f(cert.NotAfter.Add(time.Minute), "has expired")
 }
 
 func TestUpgradeKeepsValidCertificate(t *testing.T) {

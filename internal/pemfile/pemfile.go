@@ -51,7 +51,7 @@ func ReadAuthorities(path string) (pool *x509.CertPool, notes []*Error, err erro
 	}
 	pool = x509.NewCertPool()
 	var unfit []*Error
-	var lastEnd time.Time
+	var periods Periods
 	for _, b := range blocks {
 		c, err := x509.ParseCertificate(b.der)
 		switch {
@@ -62,9 +62,7 @@ func ReadAuthorities(path string) (pool *x509.CertPool, notes []*Error, err erro
 		case err != nil:
 			notes = append(notes, unused(path, &b, err.Error()))
 		default:
-			if c.NotAfter.After(lastEnd) {
-				lastEnd = c.NotAfter
-			}
+			periods = append(periods, Period{c.NotBefore, c.NotAfter})
 			if pool.AddCert(c); c.PublicKey == nil || len(c.UnhandledCriticalExtensions) > 0 {
 				unfit = append(unfit, &Error{path, problem.New(fmt.Sprintf("has a block %s that can verify nothing, because of its key or a critical extension", &b),
 					"a key of plain RSA, ECDSA or Ed25519, and no constraint by directory names")})
@@ -77,8 +75,8 @@ func ReadAuthorities(path string) (pool *x509.CertPool, notes []*Error, err erro
 	if len(notes) == 0 && hasRemains(path) {
 		notes = append(notes, &Error{path, problem.New("has what looks like a certificate outside of all blocks, which is ignored", wholeBlock)})
 	}
-	if len(unfit) == 0 && time.Now().After(lastEnd) {
-		unfit = append(unfit, &Error{path, problem.New("can verify nothing, because its last certificate has expired on "+lastEnd.UTC().Format(time.DateOnly), "a valid one")})
+	if why := periods.WhyUseless(time.Now()); len(unfit) == 0 && why != "" {
+		unfit = append(unfit, &Error{path, problem.New(why, "a valid one")})
 	}
 	return pool, append(notes, unfit...), nil
 }
