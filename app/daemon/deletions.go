@@ -177,13 +177,16 @@ func (k *orderKeeper) isOnlyInOldFile(name string) bool {
 	return outcome != tenant.Unknown && k.whoHas(name).ID == 0
 }
 
-// deletionWarnings has a line while the tenants file is older than a deletion.
-func (k *orderKeeper) deletionWarnings() []problem.Problem {
-	if name := k.lastOutdated.Load(); name != nil && k.isOnlyInOldFile(*name) {
-		return []problem.Problem{problem.TenantRecord.Sayf("the tenants file is older than the deletion of tenant %s, and its next change would bring that name back; "+
-			"run \"jetway apply\" where the tenant was removed", *name).OfTenant(*name)}
+// deletionWarnings has a line while the tenants file is older than a deletion, and one while the edits of commands cannot be read.
+func (k *orderKeeper) deletionWarnings() (list []problem.Problem) {
+	if err := k.unreadEdits.Load(); err != nil && *err != nil {
+		list = append(list, problem.APIKeys.Sayf("%s: %v", unreadEditsWarning, *err))
 	}
-	return nil
+	if name := k.lastOutdated.Load(); name != nil && k.isOnlyInOldFile(*name) {
+		list = append(list, problem.TenantRecord.Sayf("the tenants file is older than the deletion of tenant %s, and its next change would bring that name back; "+
+			"run \"jetway apply\" where the tenant was removed", *name).OfTenant(*name))
+	}
+	return list
 }
 
 // Free implements order.Directory.
@@ -279,13 +282,16 @@ func (k *orderKeeper) endKeysMadeHere() {
 	}
 }
 
+const unreadEditsWarning = "an older file can bring back keys that were ended while Jetway did not run; mend this, then run jetway reload"
+
 // endKeysRevokedUnheard ends the keys that "jetway tenants key revoke" could only remove from their file.
 func (k *orderKeeper) endKeysRevokedUnheard(cfg *config.Config) {
 	ofKeys, first := order.ReadEdits(cfg.Tenants.Directory.KeysFile) // the next reload reads them again
 	ofConfig, second := order.ReadEdits(cfg.File)
 	_, third := order.ReadEdits(cfg.Tenants.Directory.TenantsFile) // see endKeysMadeHere
-	if err := cmp.Or(first, second, third); err != nil {
-		k.Log.Warn().Err(err).Msg("an older file can bring back keys that were ended while Jetway did not run; mend this, then run jetway reload")
+	err := cmp.Or(first, second, third)
+	if k.unreadEdits.Store(&err); err != nil {
+		k.Log.Warn().Err(err).Msg(unreadEditsWarning)
 	}
 	for _, e := range slices.Concat(ofKeys.List(), ofConfig.List()) {
 		for _, text := range e.Ended {

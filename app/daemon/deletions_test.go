@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"jetway/app/order"
 	"jetway/tenant"
 	"jetway/tenant/meter"
 	"jetway/tenant/orders"
@@ -174,4 +175,17 @@ func TestDeletionOfAnotherWithSameID(t *testing.T) {
 	}
 	f(func(w *stored.Draft) error { _, err := w.Create("acme", 1, ""); return err }, 0)
 	f(func(w *stored.Draft) error { w.Named("acme").Delete(); return nil }, 1)
+}
+
+func TestWarningOfUnreadEdits(t *testing.T) {
+	dir := t.TempDir()
+	lb, _ := twoSites(t, dir, "name,id\nacme,1\n")
+	cfg, edits := lb.reloader.current.Load(), order.EditsFile(filepath.Join(dir, "tenants.csv"))
+	os.Mkdir(edits, 0o700)
+	for _, want := range []int{1, 0} {
+		if lb.orders.endKeysRevokedUnheard(cfg); len(lb.orders.deletionWarnings()) != want {
+			t.Errorf("%v, want %d", lb.orders.deletionWarnings(), want)
+		}
+		os.Remove(edits)
+	}
 }

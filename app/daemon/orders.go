@@ -48,9 +48,10 @@ type orderKeeper struct {
 
 	reviewing            sync.Mutex // guards the next two lines
 	filesAge, tenantsAge fileAge
-	filesModified        atomic.Int64           // of filesAge, in Unix milliseconds
-	deletionsOf          *tenant.List           // the last one whose deletions are stored
-	deletedHostsOf       *tenant.Resolver       // see removeCertificatesLocked
+	filesModified        atomic.Int64     // of filesAge, in Unix milliseconds
+	deletionsOf          *tenant.List     // the last one whose deletions are stored
+	deletedHostsOf       *tenant.Resolver // see removeCertificatesLocked
+	unreadEdits          atomic.Pointer[error]
 	lastOutdated         atomic.Pointer[string] // the last deleted tenant that the file had
 	reviewNow            chan struct{}
 	usageEnded           chan struct{} // closed when the last usage is written
