@@ -120,10 +120,15 @@ func (f *CSVFile) Set(name string, change func(*Entry)) error {
 	return nil
 }
 
+// HasRemovedRow reports whether a command has removed a tenant with this name.
+func (f *CSVFile) HasRemovedRow(name string) bool {
+	return slices.ContainsFunc(f.rows, func(r *csvRow) bool { return r.removed && strings.EqualFold(r.Name, name) })
+}
+
 // Remove removes a tenant.
 func (f *CSVFile) Remove(name string) error {
 	row := f.current(name)
-	if row == nil && slices.ContainsFunc(f.rows, func(r *csvRow) bool { return r.removed && strings.EqualFold(r.Name, name) }) {
+	if row == nil && f.HasRemovedRow(name) {
 		return fmt.Errorf("cannot remove tenant %q: %w; it is removed already, and \"jetway status\" says if that change waits", strings.ToLower(name), ErrNotFound)
 	}
 	if row == nil {

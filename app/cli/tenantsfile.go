@@ -159,10 +159,12 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		var result string
 		var edited order.Edit
 		var written time.Time
+		var reusesName bool
 		err = editTenantsFile(t, func(f *tenant.CSVFile) error {
 			ended, err := endKeysWithTenants(c.ErrOrStderr(), t, f, func() (err error) {
 				result, err = edit(f, t, args)
 				edited.Tenants, edited.Removed = f.Changed()
+				reusesName = c.Name() == "add" && f.HasRemovedRow(args[0])
 				if err == nil && f.HidesGaps() {
 					err = requireWholeFile(c, file)
 				}
@@ -191,7 +193,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			if c.Name() == "set" && (c.Flags().Changed("state") || c.Flags().Changed("active")) {
 				printObstacles(c, file, args[0])
 			}
-			if active, err := c.Flags().GetBool("active"); len(edited.Removed) > 0 || err == nil && !active {
+			if active, err := c.Flags().GetBool("active"); len(edited.Removed) > 0 || reusesName || err == nil && !active {
 				return requireReloaded(c, file, written)
 			}
 			return requireReloading(c, file)
@@ -262,7 +264,8 @@ func whyNotReloading(c *cobra.Command, file string) (name, reason string) {
 }
 
 // requireReloaded is requireReloading for a change that ends access. It waits until the change is in use, because the
-// next one could make it part of a large change, which Jetway holds.
+// next one could make it part of a large change, which Jetway holds. It is also for a new tenant with a deleted one's name: only
+// once Jetway has seen that, it holds an older copy of the file, which would give the name back.
 func requireReloaded(c *cobra.Command, file string, written time.Time) error {
 	const waitMax = 10 * time.Second
 	cl := &client{file: file, fileGiven: true}

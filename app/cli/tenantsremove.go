@@ -27,13 +27,24 @@ brought the tenant and its keys back by then. From a YAML file, a database or a
 service, remove the tenant first; then Jetway must run.
 
 With a database or service, do this before another tenant gets the name. Later
-it is refused. If a renamed tenant has had the name before, do not repeat the
-command, because that deletes this one too.`,
-		Example: "  jetway tenants remove acme.com"}
-	editsTenants(c, requireTenantName, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
+it is refused. Scripts should give --id: by the name alone, Jetway deletes the
+tenant that it has last seen with it, even if that one is only renamed.`,
+		Example: "  jetway tenants remove acme.com\n  jetway tenants remove acme.com --id 42"}
+	var id int64
+	c.Flags().Int64Var(&id, "id", 0, "delete only the tenant with this `number`, also if an editor has removed its line")
+	editsTenants(c, func(c *cobra.Command, args []string) error {
+		if c.Flags().Changed("id") && id <= 0 {
+			return fmt.Errorf("--id is %d; expected the ID of the tenant, from 1", id)
+		}
+		return requireTenantName(c, args)
+	}, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
+		name := strings.ToLower(args[0])
+		if e := f.Get(name); id != 0 && e.Name != "" && int64(e.ID) != id {
+			return "", fmt.Errorf("--id is %d, but tenant %s has the ID %d; nothing is deleted", id, name, e.ID)
+		}
 		err := f.Delete(args[0], time.Now())
 		if errors.Is(err, tenant.ErrNotFound) {
-			err = fmt.Errorf("%w\nif an editor has removed its line, send DELETE /api/v1/tenants/%s to delete the rest", err, strings.ToLower(args[0]))
+			err = fmt.Errorf("%w\nif an editor has removed its line, add --id or send DELETE /api/v1/tenants/%s to delete the rest", err, name)
 		}
 		return "", err
 	})
@@ -48,7 +59,10 @@ command, because that deletes this one too.`,
 		if d := &cfg.Tenants.Directory; d.Kind() != "none" && !config.IsTable(d.TenantsFile) {
 			return deleteThroughAPI(c, cl, name)
 		}
-		if err = editFile(c, args); err == nil && hasOthers(cfg) && cl.setUp(io.Discard) == nil {
+		if err = editFile(c, args); id != 0 && errors.Is(err, tenant.ErrNotFound) {
+			return deleteThroughAPI(c, cl, name)
+		}
+		if err == nil && hasOthers(cfg) && cl.setUp(io.Discard) == nil {
 			if status, body, _ := cl.request(c.Context(), http.MethodPost, orderPath(name, "refresh", nil), nil); status == http.StatusConflict {
 				fmt.Fprintf(c.ErrOrStderr(), "the deletion takes effect elsewhere as soon as it can; until then, %s (warning)\n", printable(cl.responseError(status, body).Error()))
 			}
@@ -63,11 +77,18 @@ func deleteThroughAPI(c *cobra.Command, cl *client, name string) error {
 		return err
 	}
 	var v order.DeletedTenant
-	body, err := cl.callJSON(c.Context(), http.MethodDelete, "/api/v1/tenants/"+escapePathSegment(name), &v)
+	body, err := cl.callJSON(c.Context(), http.MethodDelete, deletionPath(c, name), &v)
 	if err == nil && outputFormat(c.Flags().Lookup("output").Value.String()) == outputJSON {
 		_, err = c.OutOrStdout().Write(body)
 		return err
 	}
 	printNotes(c.ErrOrStderr(), v.Notes)
 	return err
+}
+
+func deletionPath(c *cobra.Command, name string) string {
+	if id, _ := c.Flags().GetInt64("id"); id != 0 {
+		return fmt.Sprintf("%s?id=%d", tenantPath(name), id)
+	}
+	return tenantPath(name)
 }

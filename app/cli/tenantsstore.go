@@ -198,7 +198,7 @@ func setInStore(a *apiCall, args []string) error {
 }
 
 func removeInStore(a *apiCall, args []string) error {
-	return a.send(http.MethodDelete, tenantPath(args[0]), nil, &order.Head{}, a.OutOrStdout(), func(io.Writer) {})
+	return a.send(http.MethodDelete, deletionPath(a.Command, args[0]), nil, &order.Head{}, a.OutOrStdout(), func(io.Writer) {})
 }
 
 func addKeyInStore(a *apiCall, args []string) error {

@@ -66,6 +66,7 @@ func (gone Deletions) Has(who tenant.Who) bool { return gone[who.ID].At > who.Si
 // deletionWork has what is still to be done for deletions.
 type deletionWork struct {
 	undecided *store.Table
+	spared    *store.Table
 
 	mu        sync.Mutex // guards all below; held while orders are ended
 	unfreed   Deletions
@@ -103,6 +104,7 @@ func deletions() Kind {
 					e.Router.Table().Tenants().WhoHas(string(name)).ID})
 			})
 			e.deleting.undecided = e.Store.Table(store.Kind{Name: undecidedKind, Reach: store.OneSite, Lifetime: 7 * 24 * time.Hour})
+			e.deleting.spared = e.Store.Table(store.Kind{Name: sparedKind, Reach: store.OneSite})
 			return store.Kind{Name: EndedKeys, KeepsOut: store.IsOn}
 		},
 		Ops: []*Op{Delete("/tenants/{tenant}", "delete all that Jetway has of a tenant but its usage and revocations, on all peers and sites", deleteTenant).ForTenants()},
@@ -167,6 +169,7 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if i := slices.IndexFunc(ids, func(known tenant.ID) bool { return float64(known) == float64(id) }); i >= 0 && !slices.Contains(ids, id) {
 		return nil, roundedIDRefusal(id, ids[i])
 	}
+	known := ids
 	if id != 0 {
 		ids = []tenant.ID{id}
 	}
@@ -174,15 +177,17 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 		return nil, err
 	}
 	ids, owner := c.withoutCurrent(ids)
+	isUnknown := len(ids) == 0 && owner == "" && len(keys) == 0
+	var err error
 	if id != 0 && owner != "" {
 		return nil, conflict(fmt.Errorf("id is %d, which tenant %s has; nothing is deleted", id, owner))
-	}
-	ids, err := c.withoutEarlier(name, ids, last)
-	if err != nil {
+	} else if id != 0 {
+		c.spareOthers(name, id, known)
+	} else if ids, err = c.withoutEarlier(name, ids, last); err != nil {
 		return nil, err
 	}
-	if len(ids) == 0 && owner == "" && len(keys) == 0 {
-		c.Note("Jetway knows no tenant with this name; if that is no typo and no repeat, send DELETE /api/v1/tenants/" + name + "?id=ID")
+	if isUnknown {
+		c.Note("Jetway knows no tenant with this name; if that is no typo and no repeat, " + adviceToDelete(name, "ID"))
 	}
 	if len(ids) == 0 {
 		ids = append(ids, tenant.KeyOf(name, 0))
@@ -199,25 +204,6 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	v := &DeletedTenant{Tenant: name, ID: slices.Max(ids).Public()}
 	c.confirmDeletion(name, v.ID)
 	return v, nil
-}
-
-// withoutEarlier leaves out the tenants that had a name before its last one, because a cache cannot tell whether they are only
-// renamed. If no cache has had one of several as last, it refuses.
-func (c *Call) withoutEarlier(name string, ids, last []tenant.ID) ([]tenant.ID, error) {
-	public := slices.DeleteFunc(slices.Clone(ids), func(id tenant.ID) bool { return id <= 0 })
-	if len(public) < 2 || !c.Directory.IsCached() {
-		return ids, nil
-	}
-	if !slices.ContainsFunc(public, func(id tenant.ID) bool { return slices.Contains(last, id) }) {
-		return nil, conflict(fmt.Errorf("nothing is deleted, because the tenants %d have had this name, and some can be only renamed; send DELETE /api/v1/tenants/%s?id=ID", public, name))
-	}
-	return slices.DeleteFunc(ids, func(id tenant.ID) bool {
-		isEarlier := id > 0 && !slices.Contains(last, id)
-		if isEarlier {
-			c.Note(fmt.Sprintf("an earlier tenant with this name loses nothing, because it can be renamed; if it is gone too, send DELETE /api/v1/tenants/%s?id=%d", name, id))
-		}
-		return isEarlier
-	}), nil
 }
 
 // otherIDRefusal refuses the deletion of id, because another tenant has the name now.
@@ -302,12 +288,14 @@ func (e *Env) followOtherSites(ctx context.Context) {
 func (e *Env) deleteHereToo(ctx context.Context, d orders.Deletion, mayAsk bool) bool {
 	t := e.Router.Table()
 	ids := e.formerIDs(d.Tenant)
-	if t.Tenants().WhoHas(d.Tenant).ID == d.ID {
+	last := []tenant.ID{d.ID, t.Tenants().WhoHas(d.Tenant).ID}
+	if last[1] == d.ID {
 		ids = []tenant.ID{d.ID}
 	} else if !mayAsk || e.Directory.LookUpOtherNames(ctx, d.Tenant, ids) != nil {
 		return false
 	} else if err := e.Directory.RequireMissing(ctx, d.Tenant); err == nil {
 		ids, _ = e.withoutCurrent(ids)
+		ids = e.withoutEarlierHere(&d, ids, last)
 	} else if r, is := errors.AsType[*Refusal](err); is && r.Status == http.StatusServiceUnavailable {
 		return false
 	} else if slices.Contains(ids, d.ID) { // the name has its next tenant already

@@ -383,3 +383,28 @@ func TestRenameKeepsBillsApart(t *testing.T) {
 		}
 	}
 }
+
+// TestDeletionByID: a repeat spares the next tenant with the name, and an older file does not give the name back.
+func TestDeletionByID(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	f := newFleet(t, "eu").start()
+	b := f.all[0]
+	older, _ := os.ReadFile(filepath.Join(b.Dir, "tenants.csv"))
+	b.must(t, "tenants remove acme --id 1")
+	b.must(t, "tenants add acme --id 30")
+	if out := b.must(t, "tenants show acme -o json"); !strings.Contains(out, `"id": 30`) {
+		t.Errorf("the new tenant is not in use: %s", out)
+	}
+	if out, err := b.command(t, "tenants", "remove", "acme", "--id", "1"); err == nil || !strings.Contains(out, "has the ID 30") {
+		t.Errorf("a repeat: %v %s", err, out)
+	}
+	b.must(t, "tenants state state suspended")
+	b.edit(t, "tenants.csv", "state,2\n", "")
+	if b.must(t, "tenants remove state --id 2"); strings.Contains(b.api("GET", "/orders").text, "suspended") {
+		t.Error("a tenant whose line an editor has removed keeps its orders")
+	}
+	b.edit(t, "loadbalancer.conf", "apply_large_changes: true", "apply_large_changes: false")
+	b.WriteFile(t, "tenants.csv", string(older))
+	harness.Eventually(t, "the older file waits", func() bool { return strings.Contains(b.api("GET", "/overview").text, "older copy") })
+}

@@ -262,6 +262,14 @@ func TestDeletionSparesEarlierTenantOfName(t *testing.T) {
 			} else if out := a.must(t, "tenants remove acme -o json"); !strings.Contains(out, `"id": 8`) || !strings.Contains(out, "acme?id=7") {
 				t.Error(out)
 			}
+			if refreshes {
+				a.must(t, "tenants remove acme --id 8")
+			}
+			for _, b := range r.all {
+				if out := b.must(t, "tenants remove acme -o json"); strings.Contains(out, `"id"`) || !strings.Contains(out, "acme --id 7") {
+					t.Errorf("a repeat at %s: %s", b.name, out)
+				}
+			}
 			a.expect(t, "apex", "403")
 		})
 	}
