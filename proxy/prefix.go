@@ -37,7 +37,7 @@ func (a *attempt) clientURL(url []byte) []byte {
 	if rewrites {
 		url = a.withClientOrigin(url)
 	}
-	if origin, path, ok := r.splitOwnURL(url); ok && (rewrites || origin == nil) && r.hasOtherURLs() {
+	if origin, path, ok := r.splitOwnURL(url); ok && (rewrites || origin == nil) && r.hasOtherURLs() && isServedScheme(origin) {
 		return slices.Concat(origin, r.clientPath(path, false))
 	}
 	return url
@@ -79,6 +79,12 @@ func (r *request) splitOwnURL(url []byte) (origin, path []byte, ok bool) {
 		path = append([]byte("/"), path...)
 	}
 	return origin, path, isOwnPort && http1.SameHost(bytes.TrimSuffix(host, []byte(".")), r.head.Host)
+}
+
+// isServedScheme reports whether clients fetch URLs with this origin by HTTP, unlike the callback of a mobile app.
+func isServedScheme(origin []byte) bool {
+	scheme, _, _ := bytes.Cut(origin, []byte("//"))
+	return slices.ContainsFunc([]string{"", "http:", "https:", "ws:", "wss:", "webcal:", "webcals:"}, func(s string) bool { return http1.EqualFold(scheme, s) })
 }
 
 // clientPath returns a path of the member, which can have a query, as the client must have it. A cookie is never for a neighbour.

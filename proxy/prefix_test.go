@@ -43,6 +43,8 @@ func TestPathsInResponses(t *testing.T) {
 	}
 	stays := func(below, name, value string) { t.Helper(); f(below, name, value, value) }
 	f("/shop", "Location", "/cart?next=/dex", "/shop/cart?next=/dex")
+	stays("/shop", "Location", "myapp://app.test/callback")
+	f("/shop", "Location", "WS://app.test/feed", "WS://app.test/shop/feed")
 	f("/shop", "Location", "http://app.test", "http://app.test/shop/")
 	f("/shop", "Link", `</a.css>; title="</b>", <b.js>, <https://app.test/c>; rel=next, <https://cdn.test/d>`, `</shop/a.css>; title="</b>", <b.js>, <https://app.test/shop/c>; rel=next, <https://cdn.test/d>`)
 	f("/shop", "Refresh", "5; URL='/next'", "5; URL='/shop/next'")

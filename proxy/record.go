@@ -115,8 +115,8 @@ type asked struct {
 
 func (r *request) describeRefused() {
 	if len(r.head.Host) == 0 && r.config.accessLog != nil {
-		line, _, _ := bytes.Cut(r.sentHead, []byte("\r\n"))
-		r.refused = &asked{isHTTP10: bytes.HasSuffix(line, []byte(" HTTP/1.0"))}
+		line, _, _ := bytes.Cut(r.sentHead, []byte("\n"))
+		r.refused = &asked{isHTTP10: bytes.HasSuffix(bytes.TrimSpace(line), []byte(" HTTP/1.0"))}
 		r.refused.method, r.refused.target, r.refused.host = http1.Describe(r.sentHead)
 	}
 }

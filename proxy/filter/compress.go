@@ -187,13 +187,24 @@ func (c *compressor) confirm(x *Exchange) {
 		return
 	}
 	tag, _ := x.Response.Field("etag", 0)
-	if open, ok := bytes.CutSuffix(tag, []byte(`"`)); ok {
-		for _, e := range c.encodings {
-			if own := string(open) + e.tagEnd; hasText(&x.Request.Header, "if-none-match", strings.TrimPrefix(own, "W/")) {
-				x.SetResponseHeader("ETag", own)
-				return
-			}
+	open, ok := bytes.CutSuffix(tag, []byte(`"`))
+	if !ok {
+		return
+	}
+	isHeld := func(tag string) bool {
+		return hasText(&x.Request.Header, "if-none-match", strings.TrimPrefix(tag, "W/"))
+	}
+	best, most := "", -1.0 // a shared cache names all forms that it has, and serves the one that is confirmed
+	if isHeld(string(tag)) {
+		most = 0
+	}
+	for _, e := range c.encodings {
+		if own, q := string(open)+e.tagEnd, weight(x.Request, e.name); q > most && isHeld(own) {
+			best, most = own, q
 		}
+	}
+	if best != "" {
+		x.SetResponseHeader("ETag", best)
 	}
 }
 

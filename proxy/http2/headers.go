@@ -277,7 +277,7 @@ func (h *headerReader) finishRequest(end bool) {
 
 // asked returns the first line and the host of an invalid request, for http1.Describe. It lacks the end of headers, so it is no request.
 func (h *headerReader) asked() string {
-	if h.problem == 0 || h.method == "" {
+	if h.problem == 0 || h.method == "" || strings.Contains(h.method, " ") {
 		return ""
 	}
 	return h.method + " " + h.path + " HTTP/1.1\r\nhost: " + h.authority + "\r\n"
