@@ -159,7 +159,8 @@ type Config struct {
 	authorities       map[string]pemfile.Periods
 }
 
-// Authorities returns when the certificates are valid that the configuration trusts, by their files.
+// Authorities returns when the certificates are valid that the configuration trusts, by their files. It lacks a file
+// that had expired at the load, because Warnings has that.
 func (c *Config) Authorities() map[string]pemfile.Periods { return c.authorities }
 
 // Tenants says how to identify tenants, and where they are stored.
@@ -229,8 +230,11 @@ func load(path string, data []byte, changed time.Time, savedIn string) (*Config,
 	}
 	c.authorities = map[string]pemfile.Periods{}
 	for checkAndPath := range d.checked {
-		if path := checkAndPath[1]; checkAndPath[0] == "certificates" {
-			c.authorities[path] = pemfile.ReadPeriods(path)
+		if checkAndPath[0] != "certificates" {
+			continue
+		}
+		if periods := pemfile.ReadPeriods(checkAndPath[1]); len(periods) > 0 && !periods.HaveEnded(time.Now()) {
+			c.authorities[checkAndPath[1]] = periods
 		}
 	}
 	for _, path := range []string{c.tenantsFile, c.Tenants.Directory.KeysFile} {

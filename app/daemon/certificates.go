@@ -115,12 +115,14 @@ const authorityWarningTime = 30 * 24 * time.Hour
 // endingAuthorities describes the files of trusted certificates that verify nothing, now or soon.
 func endingAuthorities(files map[string]pemfile.Periods, now time.Time) (lines []string) {
 	for path, periods := range files {
-		if why := periods.WhyUseless(now); why != "" {
-			lines = append(lines, fmt.Sprintf("%q %s", path, why))
-		} else if len(periods) == 0 {
-			continue
-		} else if last := periods.Last(); last.End.Sub(now) < min(authorityWarningTime, last.End.Sub(last.Begin)/4) {
-			lines = append(lines, fmt.Sprintf("the last trusted certificate in %q expires on %s", path, last.End.UTC().Format(time.RFC3339)))
+		valid := periods.Around(now)
+		switch end := valid.End.UTC().Format(time.RFC3339); {
+		case now.Before(valid.Begin):
+			lines = append(lines, fmt.Sprintf("%q can verify nothing, because its next certificate is not valid before %s", path, valid.Begin.UTC().Format(time.RFC3339)))
+		case now.After(valid.End):
+			lines = append(lines, fmt.Sprintf("%q can verify nothing, because its last certificate has expired on %s", path, end))
+		case valid.End.Sub(now) < min(authorityWarningTime, valid.End.Sub(valid.Begin)/4):
+			lines = append(lines, fmt.Sprintf("the last valid certificate in %q expires on %s", path, end))
 		}
 	}
 	return lines

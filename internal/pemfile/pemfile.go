@@ -75,8 +75,8 @@ func ReadAuthorities(path string) (pool *x509.CertPool, notes []*Error, err erro
 	if len(notes) == 0 && hasRemains(path) {
 		notes = append(notes, &Error{path, problem.New("has what looks like a certificate outside of all blocks, which is ignored", wholeBlock)})
 	}
-	if why := periods.WhyUseless(time.Now()); len(unfit) == 0 && why != "" {
-		unfit = append(unfit, &Error{path, problem.New(why, "a valid one")})
+	if now := time.Now(); len(unfit) == 0 && periods.HaveEnded(now) {
+		unfit = append(unfit, &Error{path, problem.New("can verify nothing, because its last certificate has expired on "+periods.Around(now).End.UTC().Format(time.DateOnly), "a valid one")})
 	}
 	return pool, append(notes, unfit...), nil
 }

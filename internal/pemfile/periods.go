@@ -23,18 +23,23 @@ func ReadPeriods(path string) (list Periods) {
 	return list
 }
 
-// Last returns the one that ends last. There must be one.
-func (list Periods) Last() Period {
-	return slices.MaxFunc(list, func(a, b Period) int { return a.End.Compare(b.End) })
+// Around returns the time without a gap in which one of them is valid, if that includes now. Else it is the next such time,
+// or the last one. There must be one.
+func (list Periods) Around(now time.Time) Period {
+	list = slices.SortedFunc(slices.Values(list), func(a, b Period) int { return a.Begin.Compare(b.Begin) })
+	whole := list[0]
+	for _, p := range list[1:] {
+		switch {
+		case !p.Begin.After(whole.End):
+			if p.End.After(whole.End) {
+				whole.End = p.End
+			}
+		case now.After(whole.End):
+			whole = p
+		}
+	}
+	return whole
 }
 
-// WhyUseless continues a sentence that begins with the name of the file, if none of its certificates is valid at a time.
-func (list Periods) WhyUseless(now time.Time) string {
-	switch {
-	case len(list) == 0, slices.ContainsFunc(list, func(p Period) bool { return !now.Before(p.Begin) && !now.After(p.End) }):
-		return ""
-	case now.After(list.Last().End):
-		return "can verify nothing, because its last certificate has expired on " + list.Last().End.UTC().Format(time.DateOnly)
-	}
-	return "can verify nothing, because its last certificate is not valid before " + list.Last().Begin.UTC().Format(time.RFC3339)
-}
+// HaveEnded reports whether all have.
+func (list Periods) HaveEnded(now time.Time) bool { return now.After(list.Around(now).End) }
