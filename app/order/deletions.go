@@ -182,7 +182,8 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if id != 0 && owner != "" {
 		return nil, conflict(fmt.Errorf("id is %d, which tenant %s has; nothing is deleted", id, owner))
 	} else if id != 0 {
-		c.spareOthers(name, id, known)
+		others, _ := c.withoutCurrent(known)
+		c.noteSpared(name, c.spareOthers(name, id, others))
 	} else if ids, err = c.withoutEarlier(name, ids, last); err != nil {
 		return nil, err
 	}
@@ -198,8 +199,8 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if c.EndKeys(keys); len(keys) > 0 {
 		c.Note("the directory still has API keys of this tenant; those that Jetway knows have ended, but remove them all there")
 	}
-	for _, id := range ids {
-		c.Router.Table().Orders().Delete(orders.Deletion{Tenant: name, ID: id, By: c.By})
+	for _, gone := range ids {
+		c.Router.Table().Orders().Delete(orders.Deletion{Tenant: name, ID: gone, IsByID: id != 0, By: c.By})
 	}
 	v := &DeletedTenant{Tenant: name, ID: slices.Max(ids).Public()}
 	c.confirmDeletion(name, v.ID)
@@ -283,12 +284,16 @@ func (e *Env) followOtherSites(ctx context.Context) {
 	w.elsewhere = append(list, w.elsewhere...)
 }
 
-// deleteHereToo follows the deletion of another site, if the tenant has the same name and ID here, or has left our directory too.
-// It reports whether that is decided.
+// deleteHereToo follows the deletion of another site, if the tenant has the same name and ID here, or has left our directory too
+// and the operator has named no ID. It reports whether that is decided.
 func (e *Env) deleteHereToo(ctx context.Context, d orders.Deletion, mayAsk bool) bool {
 	t := e.Router.Table()
 	ids := e.formerIDs(d.Tenant)
 	last := []tenant.ID{d.ID, t.Tenants().WhoHas(d.Tenant).ID}
+	if d.IsByID {
+		e.spareOthers(d.Tenant, d.ID, ids)
+		ids = slices.DeleteFunc(ids, func(id tenant.ID) bool { return id != d.ID })
+	}
 	if last[1] == d.ID {
 		ids = []tenant.ID{d.ID}
 	} else if !mayAsk || e.Directory.LookUpOtherNames(ctx, d.Tenant, ids) != nil {
@@ -307,7 +312,7 @@ func (e *Env) deleteHereToo(ctx context.Context, d orders.Deletion, mayAsk bool)
 		return true
 	}
 	for _, id := range ids {
-		t.Orders().Delete(orders.Deletion{Tenant: d.Tenant, ID: id, At: d.At, By: d.By})
+		t.Orders().Delete(orders.Deletion{Tenant: d.Tenant, ID: id, At: d.At, IsByID: d.IsByID, By: d.By})
 	}
 	return true
 }
@@ -331,7 +336,7 @@ func (e *Env) EndDeleted() {
 		case d.IsForeign:
 			w.undecided.Take(store.Here, undecidedRecord(d))
 			if t.Tenants().WhoHas(d.Tenant).ID == d.ID { // now, because nothing knows that ID after Drop
-				t.Orders().Delete(orders.Deletion{Tenant: d.Tenant, ID: d.ID, At: d.At, By: d.By})
+				t.Orders().Delete(orders.Deletion{Tenant: d.Tenant, ID: d.ID, At: d.At, IsByID: d.IsByID, By: d.By})
 			}
 			if w.elsewhere = append(w.elsewhere, d); slices.Contains(e.Directory.FormerIDs(d.Tenant), d.ID) {
 				e.Directory.Drop(d)

@@ -52,10 +52,13 @@ func (e *Env) spare(name string, ids, earlier []tenant.ID) []tenant.ID {
 	return slices.DeleteFunc(ids, func(id tenant.ID) bool { return slices.Contains(earlier, id) })
 }
 
-// spareOthers is for a deletion that names its ID. known has all that have had the name.
-func (e *Env) spareOthers(name string, id tenant.ID, known []tenant.ID) {
-	others, _ := e.earlierAmong(name, append(known, id), []tenant.ID{id})
-	e.spare(name, nil, others)
+// spareOthers is for a deletion that names its ID. It returns the others among those that have had the name.
+func (e *Env) spareOthers(name string, id tenant.ID, known []tenant.ID) []tenant.ID {
+	others := slices.DeleteFunc(slices.Clone(known), func(other tenant.ID) bool { return other == id || other <= 0 })
+	if e.Directory.IsCached() {
+		e.spare(name, nil, others)
+	}
+	return others
 }
 
 // withoutEarlierHere is withoutEarlier for the deletion of another site. Its tenant can have left our cache already.
@@ -77,10 +80,14 @@ func (c *Call) withoutEarlier(name string, ids, last []tenant.ID) ([]tenant.ID, 
 	if !isClear {
 		return nil, conflict(fmt.Errorf("nothing is deleted, because the tenants %d have had this name, and some can be only renamed; %s", earlier, adviceToDelete(name, "ID")))
 	}
-	for _, id := range earlier {
-		c.Note("an earlier tenant with this name loses nothing, because it can be renamed; if it is gone too, " + adviceToDelete(name, fmt.Sprint(int64(id))))
-	}
+	c.noteSpared(name, earlier)
 	return c.spare(name, ids, earlier), nil
+}
+
+func (c *Call) noteSpared(name string, ids []tenant.ID) {
+	for _, id := range ids {
+		c.Note("another tenant that has had this name loses nothing, because it can be renamed; if it is gone too, " + adviceToDelete(name, fmt.Sprint(int64(id))))
+	}
 }
 
 func adviceToDelete(name, id string) string {

@@ -29,6 +29,7 @@ type Deletion struct {
 	ID      tenant.ID
 	At      int64 // in Unix milliseconds
 	IsFinal bool  // no later tenant can have the ID
+	IsByID  bool  // the operator has named the ID, so it is for no other tenant, also at other sites
 	By      string
 
 	Before    int64 // At of the deletion of an earlier tenant with this ID, if that is known
@@ -62,13 +63,16 @@ func (d *Deletion) value() string {
 	if w.Uint(0); d.IsFinal {
 		w.Bytes[len(w.Bytes)-1] = 1
 	}
-	w.Text(d.Tenant)
+	if w.Text(d.Tenant); d.IsByID {
+		w.Uint(1)
+	}
 	return string(w.Bytes)
 }
 
 func deletionOf(stored store.Record) Deletion {
 	r := reader{stored.Value}
-	return Deletion{nameHash: uint64(r.number()), ID: tenant.ID(r.number()), IsFinal: r.number() == 1, Tenant: r.text(), At: stored.Number, By: stored.By}
+	return Deletion{nameHash: uint64(r.number()), ID: tenant.ID(r.number()), IsFinal: r.number() == 1, Tenant: r.text(), IsByID: r.number() == 1,
+		At: stored.Number, By: stored.By}
 }
 
 func (b *Book) addDeletions() {

@@ -408,3 +408,27 @@ func TestDeletionByID(t *testing.T) {
 	b.WriteFile(t, "tenants.csv", string(older))
 	harness.Eventually(t, "the older file waits", func() bool { return strings.Contains(b.api("GET", "/overview").text, "older copy") })
 }
+
+// TestDeletionByIDAtOtherSite: there, too, it is for no other tenant that is missing under the name.
+func TestDeletionByIDAtOtherSite(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	f := newFleet(t, "eu", "us").start()
+	near, far := f.all[0], f.all[1]
+	for _, name := range []string{"state", "moved"} {
+		near.must(t, "tenants state "+name+" suspended")
+	}
+	for _, b := range f.all {
+		b.edit(t, "tenants.csv", "state,2\npaused,3\nmoved,4\n", "paused,3\n")
+	}
+	if out := near.must(t, "tenants remove state --id 99"); !strings.Contains(out, "state --id 2") {
+		t.Errorf("a mistyped ID gets %q", out)
+	}
+	near.must(t, "tenants remove moved --id 4")
+	harness.Eventually(t, "the other site has followed both", func() bool { return !strings.Contains(far.api("GET", "/orders").text, `"moved"`) })
+	f.settle()
+	for _, b := range f.all {
+		b.edit(t, "tenants.csv", "paused,3\n", "paused,3\nstate,2\n")
+		b.expect(t, "state", "403")
+	}
+}
