@@ -36,9 +36,9 @@ hosts, tenants that move to another domain, sessions that break, and what loses
 a login, a bill or an own host. It changes nothing. Moves ignore logins, and have
 a line for each way to name a tenant. A renamed host or tenant counts as a new
 one. A file of users in another folder counts as a changed login. It misses the
-cost of a rule whose path goes to another service, and orders that would end;
-"jetway apply --dry-run" finds the latter. It does not see the own hosts in a
-database or service.
+cost of a rule whose path goes to another service, and orders and own quotas
+that would end; "jetway apply --dry-run" finds these two. It does not see the
+own hosts in a database or service.
 
 Exit codes: 0 the file is valid, 1 it is not, or more tenants would move than
 --max-moved-tenants allows, 2 the command line is wrong.`,

@@ -172,42 +172,22 @@ func (t *tenantComponent) lossesBetween(old, next *config.Config, earlier stored
 
 // lostOwnQuotas says how many tenants in the store have a quota for a service or an amount that a change removes.
 func (t *tenantComponent) lostOwnQuotas(old, next *config.Config) (list []string) {
-	gone := map[string]int{}
+	gone := map[tenant.QuotaNeed]bool{}
 	for _, name := range old.Proxy.Amounts {
-		if name != tenant.Cost && !slices.Contains(next.Proxy.Amounts, name) {
-			gone["amount "+name] = 0
-		}
+		gone[tenant.QuotaNeed{Name: name, IsAmount: true}] = name != tenant.Cost && !slices.Contains(next.Proxy.Amounts, name)
 	}
 	for _, cluster := range old.Clusters {
-		gone["service "+cluster.Service] = 0
+		gone[tenant.QuotaNeed{Name: cluster.Service}] = true
 	}
 	for _, cluster := range next.Clusters {
-		delete(gone, "service "+cluster.Service)
+		delete(gone, tenant.QuotaNeed{Name: cluster.Service})
 	}
-	if len(gone) == 0 {
-		return nil
-	}
-	ids, _ := t.stored.IDs()
-	for _, id := range ids {
-		settings, _ := tenant.ParseSettings(t.stored.WithID(id).Entry().Settings) // invalid ones have no quota to lose
-		named := map[string]bool{}
-		for _, q := range settings.AmountQuotas() {
-			named["service "+q.Service] = true
-			for amount := range q.Amounts {
-				named["amount "+amount] = true
-			}
-		}
-		for what := range named {
-			if _, isGone := gone[what]; isGone {
-				gone[what]++
-			}
+	for need, n := range t.stored.QuotaNeeds() {
+		if gone[need] {
+			list = append(list, fmt.Sprintf("%d stored tenants lose their own quota for %s", n, need))
 		}
 	}
-	for _, what := range slices.Sorted(maps.Keys(gone)) {
-		if gone[what] > 0 {
-			list = append(list, fmt.Sprintf("%d stored tenants lose their own quota for %s", gone[what], what))
-		}
-	}
+	slices.Sort(list)
 	return list
 }
 

@@ -87,6 +87,9 @@ amounts: [`+amount+`]}, services: {`+service+`: {hosts: ["*.app.test"], domains:
 	if err := lb.reloader.reloadLocked(admin.Requester{}, causeFileChanged); !strings.Contains(log.String(), want) {
 		t.Errorf("a saved file: %v\n%s", err, &log)
 	}
+	if got := fmt.Sprint(lb.orders.Env.Warnings()); !strings.Contains(got, "no service app, so the own quota of 1") || !strings.Contains(got, "no amount tokens") {
+		t.Errorf("the status: %s", got)
+	}
 }
 
 // TestLostPlacesWait: the tenants of a directory without places leave their domains, although nobody has asked it for them yet.

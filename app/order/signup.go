@@ -52,7 +52,8 @@ func signUps() Kind {
 			if len(all) > 10 {
 				list = append(list, problem.TenantConflict.Sayf("%d more tenants have lost something in this way; GET /api/v1/tenants?conflicts=1 lists them", len(all)-10))
 			}
-			return slices.Concat(list, e.sharedIDs(), problem.MissingDomain.Each(e.missingDomains()), problem.MissingPlan.Each(e.missingPlans()))
+			return slices.Concat(list, e.sharedIDs(), problem.MissingDomain.Each(e.missingDomains()), problem.MissingPlan.Each(e.missingPlans()),
+				problem.TenantRecord.Each(e.unmetQuotas()))
 		},
 		Tidy: func(ctx context.Context, e *Env) {
 			e.Stored.SettleConflicts(ctx)
@@ -90,6 +91,17 @@ func (e *Env) missingPlans() (lines []string) {
 		}
 	}
 	return lines
+}
+
+// unmetQuotas is missingPlans for the services and amounts in their own quotas.
+func (e *Env) unmetQuotas() (lines []string) {
+	for need, n := range e.Stored.QuotaNeeds() {
+		if e.usesStore() && !e.Router.Table().Tenants().Meets(need) {
+			lines = append(lines, fmt.Sprintf("there is no %s, so the own quota of %d stored tenants for it does not count; add it to the configuration, or use \"jetway tenants set NAME --set\"", need, n))
+		}
+	}
+	slices.Sort(lines)
+	return lines[:min(len(lines), 10)]
 }
 
 // missingDomains is missingPlans for the domains in which stored tenants are placed.

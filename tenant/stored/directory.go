@@ -32,21 +32,23 @@ type Directory struct {
 	renames atomic.Uint64
 	ids
 
-	mu        sync.Mutex             // guards all below, and changes of Live
-	rivals    map[claim][]tenant.ID  // all who have a claim, if these are several
-	standIns  map[tenant.ID]string   // the names of those who have lost theirs
-	noted     map[tenant.ID]struct{} // those with something for Conflicts or SharedIDs
-	deleted   map[tenant.ID]string   // see Deleted
-	renamed   map[string]tenant.ID   // by markBirth, those of a call with a key that have been renamed
-	plans     map[string]int         // how many tenants each has
-	domains   map[string]int         // the same
-	endedKeys []tenant.KeyHash       // see TakeEndedKeys
+	mu        sync.Mutex               // guards all below, and changes of Live
+	rivals    map[claim][]tenant.ID    // all who have a claim, if these are several
+	standIns  map[tenant.ID]string     // the names of those who have lost theirs
+	noted     map[tenant.ID]struct{}   // those with something for Conflicts or SharedIDs
+	deleted   map[tenant.ID]string     // see Deleted
+	renamed   map[string]tenant.ID     // by markBirth, those of a call with a key that have been renamed
+	plans     map[string]int           // how many tenants each has
+	domains   map[string]int           // the same
+	needs     map[tenant.QuotaNeed]int // the same
+	endedKeys []tenant.KeyHash         // see TakeEndedKeys
 }
 
 // New adds the kinds to a store.
 func New(s *store.Store, numbers *tenant.PlanNumbers) *Directory {
 	d := &Directory{Live: tenant.NewLive(numbers), store: s, rivals: map[claim][]tenant.ID{}, standIns: map[tenant.ID]string{},
-		noted: map[tenant.ID]struct{}{}, deleted: map[tenant.ID]string{}, renamed: map[string]tenant.ID{}, plans: map[string]int{}, domains: map[string]int{}}
+		noted: map[tenant.ID]struct{}{}, deleted: map[tenant.ID]string{}, renamed: map[string]tenant.ID{}, plans: map[string]int{}, domains: map[string]int{},
+		needs: map[tenant.QuotaNeed]int{}}
 	d.table = s.Table(store.Kind{Name: KindName, GoesLast: true, Merge: merge, Changed: d.use,
 		KeyOf: func(name string) string { return keyOf(d.Named(name).ID) }})
 	d.blocks = s.Table(store.Kind{Name: "id_block", DecidesWithoutEarlier: true, Changed: d.skipBlock})
@@ -207,7 +209,7 @@ func (d *Directory) use(old, next store.Record, _ store.Origin) {
 	}
 }
 
-// indexLocked lets renamed, plans and domains follow the change of a tenant.
+// indexLocked lets renamed and the counts follow the change of a tenant.
 func (d *Directory) indexLocked(id tenant.ID, was, is fields) {
 	d.countLocked(was, -1)
 	d.countLocked(is, 1)
@@ -219,22 +221,33 @@ func (d *Directory) indexLocked(id tenant.ID, was, is fields) {
 	}
 }
 
-// countLocked adds n to the plan and the domains of a tenant.
+// countLocked adds n to the plan, the domains and the needs of a tenant.
 func (d *Directory) countLocked(list fields, n int) {
-	add := func(counts map[string]int, name string) {
-		if counts[name] += n; counts[name] == 0 {
-			delete(counts, name)
-		}
-	}
 	if !list.exists() {
 		return
 	}
 	if plan := list.get(markPlan).value; plan != "" {
-		add(d.plans, plan)
+		count(d.plans, plan, n)
 	}
 	for domain := range strings.FieldsSeq(list.get(markDomain).value) {
-		add(d.domains, domain)
+		count(d.domains, domain, n)
 	}
+	for _, need := range tenant.QuotaNeedsOf((&Tenant{fields: list}).settings()) {
+		count(d.needs, need, n)
+	}
+}
+
+func count[K comparable](counts map[K]int, key K, n int) {
+	if counts[key] += n; counts[key] == 0 {
+		delete(counts, key)
+	}
+}
+
+// QuotaNeeds returns how many tenants have each.
+func (d *Directory) QuotaNeeds() map[tenant.QuotaNeed]int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return maps.Clone(d.needs)
 }
 
 // Domains returns how many tenants are placed in each domain.
