@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	hostsMax             = 10_000          // host names that are resolved
-	newHostLookupTimeout = 2 * time.Second // a new list waits at most this time for its new names
+	hostsMax             = 10_000                  // host names that are resolved
+	newHostLookupTimeout = 2500 * time.Millisecond // a new list waits at most this time for its new names; enough for a silent first server
 	resolveTick          = 100 * time.Millisecond
 	resolveRetry         = time.Second // after a failure; doubled each time, up to the interval
 )
@@ -75,7 +75,7 @@ func (n *hostNames) entryLocked(host, source string) *hostEntry {
 	return e
 }
 
-// awaitNew looks up the host names that are new. It waits at most 2 seconds; refresh
+// awaitNew looks up the host names that are new. It waits at most newHostLookupTimeout; refresh
 // looks up the others later.
 func (n *hostNames) awaitNew(members []balancer.Member, source string) {
 	n.mu.Lock()

@@ -59,7 +59,7 @@ type sources struct {
 	// commands that return members, see [commands](membership.md#commands); they get the keys of AWS if `aws` does not use these
 	Exec []*source.Exec `key:"exec" one:"command"`
 	// DNS names that list members, for example of Consul, Kubernetes or Docker, see [members](membership.md#dns-records). A member is called as the
-	// target of its SRV record, so with another target it is another member, without the drain
+	// target of its SRV record, so with another target it is another member, without the drain. An alias (CNAME) that dnsmasq passes on unresolved counts as empty
 	DNSRecords []*source.DNSRecords `key:"dns_records" one:"DNS name"`
 	// members that run in Kubernetes, see [Kubernetes](kubernetes.md); {} is enough in a pod
 	Kubernetes *source.Kubernetes `key:"kubernetes"`
