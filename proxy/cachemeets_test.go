@@ -548,3 +548,15 @@ func TestErrorWithoutPageVaries(t *testing.T) {
 	s.want("GET /missing", "status 404", "Vary: Accept")
 	s.want("GET /", "status 200", "!Vary")
 }
+
+// TestPrivateForCachesInFront: some prefer their own header to Cache-Control.
+func TestPrivateForCachesInFront(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{app: lasting(), services: `app: {hosts: [app.test], cache: true, response_headers: {Cache-Control: "max-age=5, Private"}, domains: {web: {}}},
+		cdn: {hosts: [cdn.test], response_headers: {Cache-Control: no-store}, domains: {cdn: {}}}`})
+	for range 2 {
+		s.want("GET /?X-Accel-Expires=60&Cdn-Cache-Control=max-age=60", "!X-Accel-Expires: ", "!Cdn-Cache-Control: ", "Private")
+		s.want("GET /?X-Accel-Expires=0", "!; hit")
+	}
+	s.want("GET cdn.test/?Surrogate-Control=max-age=60", "Surrogate-Control: max-age=60")
+}

@@ -376,7 +376,9 @@ func findKey(path, id string) (hash tenant.KeyHash, err error) {
 
 func keyWithID(keys []tenant.Key, id, place string) (hash tenant.KeyHash, err error) {
 	found := slices.DeleteFunc(keys, func(k tenant.Key) bool { return !strings.HasPrefix(k.Hash.String(), id) })
-	if len(found) != 1 {
+	if len(found) == 0 {
+		return hash, fmt.Errorf("%s has 0 keys with the ID %s; see \"jetway tenants key list\"; to repeat a revocation, give all 64 digits", place, id)
+	} else if len(found) > 1 {
 		return hash, fmt.Errorf("%s has %d keys with the ID %s; see \"jetway tenants key list\"", place, len(found), id)
 	}
 	return found[0].Hash, nil

@@ -66,7 +66,11 @@ func (list ResponseHeaders) New(*Env) (Filter, error) {
 		}
 	}
 	changesAltSvc := slices.ContainsFunc(list, func(h Header) bool { return strings.EqualFold(h.Name, "Alt-Svc") })
+	isPrivate := slices.ContainsFunc(list, Header.makesPrivate)
 	return Filter{About: describe(list), adds: true, changesAltSvc: changesAltSvc, Response: func(x *Exchange) {
+		if isPrivate {
+			x.Response.DropCacheSpecific()
+		}
 		for i := range list {
 			h, value := &list[i], list[i].Value
 			if x.isKeptFrom(h) {
@@ -87,6 +91,12 @@ func (list ResponseHeaders) New(*Env) (Filter, error) {
 			}
 		}
 	}}, nil
+}
+
+// makesPrivate reports whether a change keeps all responses from shared caches.
+func (h Header) makesPrivate() bool {
+	return strings.EqualFold(h.Name, "Cache-Control") && !h.NotInErrors &&
+		slices.ContainsFunc(strings.Split(h.Value, ","), func(directive string) bool { return strings.EqualFold(strings.TrimSpace(directive), "private") })
 }
 
 // isKeptFrom reports whether a change is not for this response.

@@ -36,6 +36,15 @@ func (h *Response) KeepPrivate(buf []byte) (_ []byte, private bool) {
 	return buf, private
 }
 
+// DropCacheSpecific removes the headers that some shared caches prefer to Cache-Control.
+func (h *Response) DropCacheSpecific() {
+	for i := range h.Fields {
+		if f := &h.Fields[i]; isCacheSpecificHeader(f.Name) {
+			f.Drop = true
+		}
+	}
+}
+
 // IsPublicFile reports whether shared caches may store the response and use it again, it sets no cookie, and it is the
 // same for all clients: it is public and no page, or immutable.
 func (h *Response) IsPublicFile() (is, immutable bool) {
