@@ -11,6 +11,7 @@
 package journal
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -432,7 +433,7 @@ func (w *Writer) replaceIfDeleted() error {
 	return err
 }
 
-// writeLines first ends a line that a full disk has cut off, so that it does not spoil the next one.
+// writeLines takes back a line that a full disk has cut off. If it cannot, it ends that line later, so that it does not spoil the next one.
 func (w *Writer) writeLines(file io.Writer, b []byte) (int, error) {
 	if w.cutFile == file {
 		if _, err := file.Write([]byte{'\n'}); err != nil {
@@ -441,7 +442,7 @@ func (w *Writer) writeLines(file io.Writer, b []byte) (int, error) {
 		w.cutFile = nil
 	}
 	n, err := write(file, b)
-	if n > 0 && b[n-1] != '\n' {
+	if cut := n - bytes.LastIndexByte(b[:n], '\n') - 1; cut > 0 && !takeBack(file, cut) {
 		w.cutFile = file
 	}
 	return n, err

@@ -126,6 +126,20 @@ func write(file io.Writer, lines []byte) (done int, err error) {
 	return done, err
 }
 
+// takeBack removes the last n bytes that were written to a file, unless another writer has added its own.
+func takeBack(file io.Writer, n int) bool {
+	f, isFile := file.(*os.File)
+	if !isFile {
+		return false
+	}
+	end, err := f.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode().IsRegular() && info.Size() == end && f.Truncate(end-int64(n)) == nil
+}
+
 func isStream(file io.Writer) bool {
 	f, ok := file.(interface{ Stat() (os.FileInfo, error) })
 	if !ok {

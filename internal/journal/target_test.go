@@ -63,3 +63,23 @@ func testStderrFile(t *testing.T, pathOf func(*os.File) string) {
 		t.Fatalf("the file has %q", got)
 	}
 }
+
+func TestCutLineIsTakenBack(t *testing.T) {
+	for ofOther, want := range map[string]string{"": "whole\nnext\n", "other\n": "whole\ncuother\nnext\n"} {
+		path := filepath.Join(t.TempDir(), "log")
+		own, err := open(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer own.Close()
+		other, _ := open(path)
+		defer other.Close()
+		io.WriteString(own, "whole\ncu")
+		io.WriteString(other, ofOther)
+		isTaken := takeBack(own, len("cu"))
+		io.WriteString(own, "next\n")
+		if got, _ := os.ReadFile(path); string(got) != want || isTaken != (ofOther == "") {
+			t.Errorf("%q, %v, want %q", got, isTaken, want)
+		}
+	}
+}
