@@ -75,6 +75,7 @@ func TestCompressHeaders(t *testing.T) {
 	p.expect(t, "GET /\nIf-Match: \"v1-jetway-gzip\"\nRange: bytes=5-", "!bytes=5-")
 	p.expect(t, "GET /\nIf-Match: \"v1\"\nRange: bytes=5-", "bytes=5-")
 	p.expect(t, "GET /\nIf: (<urn:uuid:1> [\"v1-jetway-gzip\"]) (Not [\"v0-jetway-br\"])", "If: (<urn:uuid:1> [\"v1\"]) (Not [\"v0\"])\n")
+	p.expect(t, "GET /\nAccept-Encoding: br\nIf-None-Match: \"v1-jetway-gzip\", \"v0-jetway-br\"", "If-None-Match: \"v1-jetway-gzip\", \"v0\"\n")
 	for accepted, want := range map[string]string{"identity": "v1", "gzip": "v1-jetway-gzip", "gzip;q=0.5, br": "v1-jetway-br"} {
 		p.expect(t, "GET /\nAccept-Encoding: "+accepted+"\nStatus: 304\nSend: ETag: \"v1\"\nIf-None-Match: \"v1-jetway-br\", \"v1-jetway-gzip\", \"v1\"", "\nETag: \""+want+"\"\n")
 	}

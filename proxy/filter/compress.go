@@ -137,7 +137,9 @@ func (c *compressor) request(x *Exchange) *Reply {
 		}
 		tags := string(bytes.Join(lines, []byte(", ")))
 		for _, e := range c.encodings {
-			tags = strings.ReplaceAll(tags, e.tagEnd, `"`)
+			if _, at := x.Request.Field("accept-encoding", 0); name != "If-None-Match" || at < 0 || weight(x.Request, e.name) > 0 { // else a 304 would be of no use
+				tags = strings.ReplaceAll(tags, e.tagEnd, `"`)
+			}
 		}
 		if x.SetHeader(name, tags); name == "If-Match" {
 			x.SetHeader("Range", "")
