@@ -28,7 +28,7 @@ func parseMemberAddress(s string) (string, error) {
 	case strings.HasPrefix(s, "/") && !strings.HasPrefix(s, "//"):
 		return "", problem.New("a socket is written in another way", balancer.SocketPrefix+s)
 	}
-	for _, prefix := range []string{"unix//", "http://unix:/"} { // of Caddy and nginx
+	for _, prefix := range []string{"unix//", "http://unix:/", "unix@/"} { // of Caddy, nginx and HAProxy
 		if path, ok := strings.CutPrefix(s, prefix); ok {
 			path, _, _ = strings.Cut(path, ":") // a URI follows
 			return "", problem.New("a socket is written in another way", balancer.SocketHost(path))
@@ -59,6 +59,8 @@ func parseMemberAddress(s string) (string, error) {
 		return "", problem.New("it has more than an address", "host:port; a member with weight, backup or zone belongs in membership.static")
 	case endsWithDot:
 		return "", problem.New("its name ends with a dot", "the name without it, or the full name in membership.dns_records")
+	case (notHost != nil || port == 0) && strings.Count(address, ":") > 1 && !strings.HasPrefix(address, "["):
+		return "", problem.New("an IPv6 address needs brackets", `"[2001:db8::21]:8080", with the quotes`)
 	case notHost != nil || port == 0:
 		return "", want(memberExample)
 	}

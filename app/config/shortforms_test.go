@@ -105,6 +105,8 @@ func TestMemberAddresses(t *testing.T) {
 		"[/run/a]":                 "expected unix:/run/a",
 		"[unix:a.sock]":            "an absolute path",
 		"[unix:/a fail_timeout=0]": "more than an address",
+		"[unix@/run/a]":            "expected unix:/run/a",
+		`["::1:3000"]`:             "needs brackets",
 		"[unix//run/a]":            "expected unix:/run/a",
 		`["http://unix:/run/a:/"]`: "expected unix:/run/a",
 		"[app.internal.:80]":       "ends with a dot",
