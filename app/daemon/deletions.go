@@ -55,21 +55,33 @@ func (k *orderKeeper) RequireMissing(ctx context.Context, name string) error {
 	return refuse(http.StatusConflict, "tenants file %q still has tenant %s; remove it there with an editor, and then repeat this", u.cfg.TenantsFile, name)
 }
 
+// NamesOf implements order.Directory.
+func (k *orderKeeper) NamesOf(ids []tenant.ID) []string {
+	u, names := k.lb.tenants.current(), k.lb.usage.NamesOf(ids)
+	if u.cache != nil {
+		names = append(names, u.cache.NamesOf(ids...)...)
+	}
+	note := func(name string, id tenant.ID) {
+		if id != 0 && name != "" && slices.Contains(ids, id) {
+			names = append(names, name)
+		}
+	}
+	k.book.EachHolder(note)
+	for name, id := range u.missing {
+		note(name, id)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
 // LookUpOtherNames implements order.Directory. No query finds a tenant by its ID.
-func (k *orderKeeper) LookUpOtherNames(ctx context.Context, name string, ids []tenant.ID) error {
+func (k *orderKeeper) LookUpOtherNames(ctx context.Context, name string, ids []tenant.ID, more ...string) error {
 	cache := k.lb.tenants.current().cache
 	if cache == nil || len(ids) == 0 {
 		return nil
 	}
 	cached := cache.NamesOf(ids...) // they can be former names, too
-	names := slices.Concat(cached, k.lb.usage.NamesOf(ids))
-	k.book.EachHolder(func(name string, id tenant.ID) {
-		if id != 0 && slices.Contains(ids, id) {
-			names = append(names, name)
-		}
-	})
-	for _, other := range slices.Compact(slices.Sorted(slices.Values(names))) {
-		if other == name || other == "" || k.whoHas(other).ID != 0 && !slices.Contains(cached, other) {
+	for _, other := range slices.Compact(slices.Sorted(slices.Values(append(k.NamesOf(ids), more...)))) {
+		if other == name || !tenant.ValidName(other) || k.whoHas(other).ID != 0 && !slices.Contains(cached, other) {
 			continue
 		}
 		if err := cache.Refresh(ctx, other); err != nil {

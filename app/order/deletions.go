@@ -40,8 +40,10 @@ type Directory interface {
 	FormerIDs(name string) []tenant.ID
 	// IsCached reports whether Jetway knows only the tenants that it has looked up.
 	IsCached() bool
-	// LookUpOtherNames makes the cache of the directory say which of the other names of these tenants are in use now.
-	LookUpOtherNames(ctx context.Context, name string, ids []tenant.ID) error
+	// NamesOf returns the names that tenants have, or have had, here.
+	NamesOf(ids []tenant.ID) []string
+	// LookUpOtherNames makes the cache of the directory say which of the other names of these tenants are in use now. more adds to NamesOf.
+	LookUpOtherNames(ctx context.Context, name string, ids []tenant.ID, more ...string) error
 	// Drop makes the caches of the directory forget a tenant. It is quick.
 	Drop(d orders.Deletion)
 	// DropOtherNames makes them forget the former names of tenants too. It can read all entries.
@@ -99,12 +101,13 @@ func deletions() Kind {
 		Records: func(e *Env) store.Kind {
 			e.Store.Handle(topicUsesStore, e.answerUsesStore)
 			e.Store.Handle(topicServes, e.answerServes)
+			e.Store.Handle(topicNames, e.answerNames)
 			e.Store.Handle(topicRemains, func(ctx context.Context, name []byte) ([]byte, error) {
 				return json.Marshal(remains{e.formerIDs(string(name)), e.Router.Table().Tenants().KeysLeftInSource(ctx, string(name)),
 					e.Router.Table().Tenants().WhoHas(string(name)).ID})
 			})
 			e.deleting.undecided = e.Store.Table(store.Kind{Name: undecidedKind, Reach: store.OneSite, Lifetime: 7 * 24 * time.Hour})
-			e.deleting.spared = e.Store.Table(store.Kind{Name: sparedKind, Reach: store.OneSite})
+			e.deleting.spared = e.Store.Table(store.Kind{Name: sparedKind})
 			return store.Kind{Name: EndedKeys, KeepsOut: store.IsOn}
 		},
 		Ops: []*Op{Delete("/tenants/{tenant}", "delete all that Jetway has of a tenant but its usage and revocations, on all peers and sites", deleteTenant).ForTenants()},
@@ -173,7 +176,7 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if id != 0 {
 		ids = []tenant.ID{id}
 	}
-	if err := c.Directory.LookUpOtherNames(c, name, ids); err != nil {
+	if err := c.lookUpOtherNames(c, name, ids); err != nil {
 		return nil, err
 	}
 	ids, owner := c.withoutCurrent(ids)
@@ -182,6 +185,9 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if id != 0 && owner != "" {
 		return nil, conflict(fmt.Errorf("id is %d, which tenant %s has; nothing is deleted", id, owner))
 	} else if id != 0 {
+		if err := c.checkIDFits(name, id, known); err != nil {
+			return nil, err
+		}
 		others, _ := c.withoutCurrent(known)
 		c.noteSpared(name, c.spareOthers(name, id, others))
 	} else if ids, err = c.withoutEarlier(name, ids, last); err != nil {
@@ -223,7 +229,7 @@ func (c *Call) auditDeletion(name string, id int64) {
 	if c.HasEarlierPeer != nil && c.HasEarlierPeer() {
 		c.Note("a peer has an older version of Jetway, which ends only the orders until it is upgraded")
 	}
-	c.Audit().Str("tenant", name).Int64("tenant_id", id).Msg("operator deleted a tenant")
+	c.Audit().Str("code", "tenant_deleted").Str("tenant", name).Int64("tenant_id", id).Msg("operator deleted a tenant")
 }
 
 // formerIDs returns the tenants that have had a name, as far as this load balancer knows.
@@ -284,23 +290,23 @@ func (e *Env) followOtherSites(ctx context.Context) {
 	w.elsewhere = append(list, w.elsewhere...)
 }
 
-// deleteHereToo follows the deletion of another site, if the tenant has the same name and ID here, or has left our directory too
-// and the operator has named no ID. It reports whether that is decided.
+// deleteHereToo follows the deletion of another site, if the tenant has the same name and ID here, or has left our directory too;
+// but see isOnlyForItsID. It reports whether that is decided.
 func (e *Env) deleteHereToo(ctx context.Context, d orders.Deletion, mayAsk bool) bool {
 	t := e.Router.Table()
 	ids := e.formerIDs(d.Tenant)
 	last := []tenant.ID{d.ID, t.Tenants().WhoHas(d.Tenant).ID}
-	if d.IsByID {
-		e.spareOthers(d.Tenant, d.ID, ids)
+	if e.isOnlyForItsID(&d) {
 		ids = slices.DeleteFunc(ids, func(id tenant.ID) bool { return id != d.ID })
 	}
 	if last[1] == d.ID {
 		ids = []tenant.ID{d.ID}
-	} else if !mayAsk || e.Directory.LookUpOtherNames(ctx, d.Tenant, ids) != nil {
+	} else if !mayAsk || e.lookUpOtherNames(ctx, d.Tenant, ids) != nil {
 		return false
 	} else if err := e.Directory.RequireMissing(ctx, d.Tenant); err == nil {
 		ids, _ = e.withoutCurrent(ids)
-		ids = e.withoutEarlierHere(&d, ids, last)
+		earlier, _ := e.earlierAmong(d.Tenant, ids, last)
+		ids = e.spare(d.Tenant, ids, earlier)
 	} else if r, is := errors.AsType[*Refusal](err); is && r.Status == http.StatusServiceUnavailable {
 		return false
 	} else if slices.Contains(ids, d.ID) { // the name has its next tenant already

@@ -21,7 +21,11 @@ func (noDirectory) Drop(orders.Deletion) {}
 
 func (noDirectory) DropOtherNames(Deletions) {}
 
-func (noDirectory) LookUpOtherNames(context.Context, string, []tenant.ID) error { return nil }
+func (noDirectory) IsCached() bool { return false }
+
+func (noDirectory) LookUpOtherNames(context.Context, string, []tenant.ID, ...string) error {
+	return nil
+}
 
 func withDeletions(t *testing.T, d Directory) (*Env, *orders.Book) {
 	return withDeletionsOn(t, d, nil)

@@ -1,6 +1,8 @@
 package order
 
 import (
+	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -12,8 +14,12 @@ import (
 // This file keeps the deletion of a name from its earlier tenants. A cache cannot tell whether they are gone or only renamed,
 // because no query finds a tenant by its ID.
 
-// sparedKind has the tenants that a deletion of their former name has left alone, so that a repeat does so too.
-const sparedKind = "spared_tenant"
+const (
+	// sparedKind has the tenants that a deletion of their former name has left alone, so that a repeat does so too, at all sites.
+	sparedKind = "spared_tenant"
+	// topicNames asks for the names of the IDs in its body.
+	topicNames = "names of tenants"
+)
 
 func sparedKey(name string, id tenant.ID) string {
 	return fmt.Sprint(tenant.HashName(name), " ", int64(id))
@@ -30,10 +36,10 @@ func (e *Env) earlierAmong(name string, ids, last []tenant.ID) (earlier []tenant
 	for _, id := range ids {
 		switch {
 		case id <= 0:
+		case e.deleting.spared.Get(sparedKey(name, id)).IsOn(): // a cache can have it for long
+			earlier = append(earlier, id)
 		case slices.Contains(last, id):
 			hasLast = true
-		case e.deleting.spared.Get(sparedKey(name, id)).IsOn():
-			earlier = append(earlier, id)
 		default:
 			candidates = append(candidates, id)
 		}
@@ -61,17 +67,44 @@ func (e *Env) spareOthers(name string, id tenant.ID, known []tenant.ID) []tenant
 	return others
 }
 
-// withoutEarlierHere is withoutEarlier for the deletion of another site. Its tenant can have left our cache already.
-func (e *Env) withoutEarlierHere(d *orders.Deletion, ids, last []tenant.ID) []tenant.ID {
-	all := ids
-	if e.Book.HasFollowed(d) {
-		all = append(slices.Clone(ids), d.ID)
+// isOnlyForItsID reports whether the deletion of another site spares our tenants with other IDs. If the sites share a directory,
+// our cache can still have an earlier tenant under the name.
+func (e *Env) isOnlyForItsID(d *orders.Deletion) bool {
+	return d.IsByID || d.ID > 0 && e.Directory.IsCached()
+}
+
+// lookUpOtherNames makes the cache say which tenants have some IDs now, by the names that any load balancer knows for them.
+// Another site can have other tenants with these IDs, so only our directory decides.
+func (e *Env) lookUpOtherNames(ctx context.Context, name string, ids []tenant.ID) error {
+	if !e.Directory.IsCached() || len(ids) == 0 {
+		return nil
 	}
-	earlier, _ := e.earlierAmong(d.Tenant, all, last)
-	for _, id := range earlier {
-		e.Log.Info().Str("tenant", d.Tenant).Int64("tenant_id", int64(id)).Msg("another site has deleted a tenant with this name; an earlier one stays, because it can be renamed")
+	var names []string
+	for _, a := range e.Store.Ask(ctx, store.Question{Topic: topicNames, Body: []byte(encode(ids))}).Answers {
+		var theirs []string
+		json.Unmarshal(a.Body, &theirs) // an earlier release says nothing
+		names = append(names, theirs...)
 	}
-	return e.spare(d.Tenant, ids, earlier)
+	return e.Directory.LookUpOtherNames(ctx, name, ids, names...)
+}
+
+func (e *Env) answerNames(_ context.Context, body []byte) ([]byte, error) {
+	var ids []tenant.ID
+	if err := json.Unmarshal(body, &ids); err != nil {
+		return nil, err
+	}
+	return json.Marshal(e.Directory.NamesOf(ids))
+}
+
+// checkIDFits refuses an ID that looks mistyped: Jetway knows other tenants with the name, and the ID only with another name.
+func (e *Env) checkIDFits(name string, id tenant.ID, known []tenant.ID) error {
+	if slices.Contains(known, id) || !slices.ContainsFunc(known, func(other tenant.ID) bool { return other > 0 }) {
+		return nil
+	}
+	if names := e.Directory.NamesOf([]tenant.ID{id}); len(names) > 0 && !slices.Contains(names, name) {
+		return conflict(fmt.Errorf("id is %d, which Jetway knows as tenant %s, and not as %s; nothing is deleted", id, names[0], name))
+	}
+	return nil
 }
 
 // withoutEarlier returns the tenants that the deletion of a name is for.

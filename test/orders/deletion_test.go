@@ -424,6 +424,9 @@ func TestDeletionByIDAtOtherSite(t *testing.T) {
 	if out := near.must(t, "tenants remove state --id 99"); !strings.Contains(out, "state --id 2") {
 		t.Errorf("a mistyped ID gets %q", out)
 	}
+	if out, err := near.command(t, "tenants", "remove", "moved", "--id", "2"); err == nil || !strings.Contains(out, "knows as tenant state") {
+		t.Errorf("the ID of another missing tenant: %v %s", err, out)
+	}
 	near.must(t, "tenants remove moved --id 4")
 	harness.Eventually(t, "the other site has followed both", func() bool { return !strings.Contains(far.api("GET", "/orders").text, `"moved"`) })
 	f.settle()

@@ -19,10 +19,12 @@ type renamed struct {
 	rows atomic.Pointer[map[string]string]
 }
 
-func startRenamed(t *testing.T) *renamed {
+func startRenamed(t *testing.T) *renamed { return startRenamedAt(t, "eu", "eu") }
+
+func startRenamedAt(t *testing.T, sites ...string) *renamed {
 	harness.Thorough(t)
 	t.Parallel()
-	r := &renamed{fleet: newFleet(t, "eu", "eu")}
+	r := &renamed{fleet: newFleet(t, sites...)}
 	r.set("acme", `{"id": 7}`)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if rows := r.rows.Load(); rows == nil {
@@ -271,6 +273,39 @@ func TestDeletionSparesEarlierTenantOfName(t *testing.T) {
 				}
 			}
 			a.expect(t, "apex", "403")
+		})
+	}
+}
+
+// TestDeletionSparesRenamedTenantAtAllSites: they share a directory, and each has cached other parts of it.
+func TestDeletionSparesRenamedTenantAtAllSites(t *testing.T) {
+	for _, scene := range []string{"the other site knows the new name", "the other site has missed the next tenant", "a repeat without the ID"} {
+		t.Run(scene, func(t *testing.T) {
+			r := startRenamedAt(t, "eu", "us")
+			near, far, rows := r.all[0], r.all[1], *r.rows.Load()
+			r.set("acme", `{"id": 7}`)
+			near.must(t, "tenants state acme suspended")
+			switch r.rows.Store(&rows); scene {
+			case "the other site knows the new name":
+				far.expect(t, "apex", "403")
+			case "a repeat without the ID":
+				near.must(t, "tenants remove acme --id 8")
+			default:
+				r.set("acme", `{"id": 8}`)
+				r.cut(harness.Closed, near, far)
+				near.command(t, "tenants", "refresh", "acme")
+				r.rows.Store(&rows)
+				r.heal()
+			}
+			near.must(t, "tenants remove acme")
+			near.must(t, "tenants state other suspended")
+			r.rows.Store(&map[string]string{"/tenants/apex": `{"id": 7}`})
+			near.must(t, "tenants remove other")
+			harness.Eventually(t, "the other site has followed both", func() bool { return !strings.Contains(far.api("GET", "/orders").text, `"other"`) })
+			r.settle()
+			for _, b := range r.all {
+				b.expect(t, "apex", "403")
+			}
 		})
 	}
 }
