@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -141,7 +142,8 @@ func (s *Server) ownState(w http.ResponseWriter, r *http.Request) {
 	v := TenantView{SchemaVersion: SchemaVersion, Name: all.Name, State: all.State, ID: all.ID, Plan: all.Plan, Quotas: all.Quotas, Routes: []TenantRoute{}}
 	v.Standing, v.Active, v.HostStates = all.Standing, all.Active, all.HostStates
 	for _, route := range all.Routes {
-		if route.State != nil {
+		isListed := slices.ContainsFunc(v.Routes, func(r TenantRoute) bool { return r.Service == route.Service })
+		if route.State != nil && !isListed {
 			v.Routes = append(v.Routes, TenantRoute{Service: route.Service, State: route.State})
 		}
 	}

@@ -32,13 +32,16 @@ The move ends when both are done. With peers, run the command on one of them,
 but look at the list on each, because it counts only the requests there.
 Those that an allow_from refuses can count for the wrong domain.
 A cutover outranks a move at a load balancer that has not heard of it yet.
+Each site has its own moves. One that is away while the tenant gets its new place
+and then another one keeps its move, so look at "jetway orders" there afterwards.
 
 If each domain has its own data, use --cutover: then the two domains never serve
 the tenant at once. It pauses the tenant on all load balancers, runs COMMAND here,
 moves the tenant and resumes it. If COMMAND fails, the tenant resumes where it was.
 COMMAND gets JETWAY_TENANT, JETWAY_FROM and JETWAY_TO. After a plain move to that
-domain, the warning that it has served the tenant comes only after COMMAND. Once
-your file has ended a cutover, an older copy of it sends the tenant back.
+domain, the warning that it has served the tenant comes only after COMMAND, and
+never for a move of another site. Once your file has ended a cutover, an older
+copy of it sends the tenant back.
 
 Without a tenant, it shows the progress of all moves.`,
 		Example: `  jetway move acme.com --to acme --dry-run

@@ -175,7 +175,7 @@ the tenant as it does for a request.`,
 			domain := d.Domain
 			if d.MissingDomain != "" {
 				domain = d.MissingDomain + " does not exist: 503"
-			} else if domain == "" {
+			} else if domain == "" && d.Host != "" { // a token for one tenant sees no places
 				domain = "none: 404"
 			}
 			state := stateText(d.State)

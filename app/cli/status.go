@@ -43,7 +43,11 @@ Times without a zone are local. An expired certificate can be named twice.`,
 			if err := printOverview(c.OutOrStdout(), &v, time.Now()); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "\nThe dashboard shows more: %s/\nTo log in to it, run \"jetway dashboard\".\n", cl.baseURL)
+			login := `run "jetway dashboard"`
+			if cl.ownCredentials {
+				login = "enter your token"
+			}
+			_, err := fmt.Fprintf(c.OutOrStdout(), "\nThe dashboard shows more: %s/\nTo log in to it, %s.\n", cl.baseURL, login)
 			return err
 		})
 	}

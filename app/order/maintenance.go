@@ -94,7 +94,7 @@ func orderMaintenance(c *Call, m balancer.Maintenance) (*MaintenanceList, error)
 	if err != nil {
 		return nil, err
 	}
-	c.Audit().Str("service", m.Service).Bool("on", m.On).Msg("operator changed the maintenance of a service")
+	c.Audit().Str("code", "maintenance_changed").Str("service", m.Service).Bool("on", m.On).Msg("operator changed the maintenance of a service")
 	return &MaintenanceList{Services: []balancer.Maintenance{m}}, nil
 }
 

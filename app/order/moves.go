@@ -206,7 +206,7 @@ func moveTenant(c *Call, in *struct {
 	v := &MoveList{DryRun: c.dryRun}
 	for _, m := range change.Started {
 		if m.Begun = !c.dryRun; m.Begun { // not Audit: here "from" is the old domain
-			c.Log.Info().Str("operator", c.Operator).Str("operator_from", c.From).Str("tenant", m.Tenant).Strs("services", m.Services).
+			c.Log.Info().Str("code", "tenant_moves").Str("operator", c.Operator).Str("operator_from", c.From).Str("tenant", m.Tenant).Strs("services", m.Services).
 				Str("from", m.From).Str("to", m.To).Time("stay_until", m.StayTill).Msg("tenant moves to another domain")
 		}
 		v.Moves = append(v.Moves, moveView(m))

@@ -31,6 +31,9 @@ const SENTENCES = {
     const text = what[f.order] ?? end[f.order]; // none for a refresh, and without a login
     return text && ['busy', f.tenant, text];
   },
+  tenant_moves: f => f.tenant && ['busy', f.tenant, 'moves to ' + f.to],
+  tenant_deleted: f => f.tenant && ['none', f.tenant, 'deleted'],
+  maintenance_changed: f => f.service && ['busy', f.service, f.on ? 'is in maintenance' : 'is open again'],
   zone_changed: f => ['busy', f.zone ? 'Zone ' + f.zone : 'A zone', f.drained ? 'drained' : 'is used again'],
   address_here: (f, v) => ['busy', 'Virtual address', 'moved to ' + v.own.name],
   address_left: (f, v) => ['busy', 'Virtual address', 'left ' + v.own.name],
