@@ -132,6 +132,10 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 		case st.Confirmed:
 		case c.isUndrained(st):
 			s.keepUndrainedLocked(c, now, st)
+		case st.Order != nil && m != nil && !m.IsFailing && st.Tries >= stopTriesMax && c.lacksMembers():
+			s.keepMemberLocked(c, st, fmt.Sprintf("it is needed again, and %d attempts to stop it were not confirmed", st.Tries), now.Add(backoffMax))
+			c.input.Ready++
+			s.publishStateLocked()
 		case st.Order != nil:
 			if !now.Before(st.retryAt) && c.callsInProgress < driverCallsMax {
 				s.sendStopLocked(c, st)
@@ -201,6 +205,7 @@ func (s *Scaler) sendStopLocked(c *cluster, st *PendingStop) {
 	st.Tries++
 	s.isStateChanged = true
 	order, d := *st.Order, c.driver
+	order.IsRepeat = st.Tries > 1
 	s.queueDriverCallLocked(c, func(ctx context.Context) {
 		err := driver.ErrUnconfirmed
 		defer func() { s.handleStopResult(c, order.ID, err) }()
@@ -235,13 +240,11 @@ func (s *Scaler) handleStopResult(c *cluster, id string, err error) {
 	default:
 		s.recordDecisionLocked(c, newResult(decisionStopFailed, "stop failed"), err.Error(), id, zerolog.WarnLevel)
 		st.retryAt = now.Add(min(resendPauseMin<<min(st.Tries-1, 10), backoffMax))
-		if st.Tries >= stopTriesMax && st.Member != "" && c.findMember(st.Member) != nil {
-			var again time.Time
-			if errors.Is(err, driver.ErrUnconfirmed) { // the driver could not reach its server, for example
-				again = now.Add(backoffMax)
-			}
-			s.keepMemberLocked(c, st, fmt.Sprintf("%d attempts to stop it failed; last error: %s", st.Tries, err), again)
-		} else if st.Tries >= 2*stopTriesMax { // no member of it is visible any more
+		// A stop that is not confirmed can be under way, so no other member may go in its place.
+		isVisible := st.Member != "" && c.findMember(st.Member) != nil
+		if isVisible && st.Tries >= stopTriesMax && !errors.Is(err, driver.ErrUnconfirmed) {
+			s.keepMemberLocked(c, st, fmt.Sprintf("%d attempts to stop it failed; last error: %s", st.Tries, err), time.Time{})
+		} else if !isVisible && st.Tries >= 2*stopTriesMax {
 			s.removeStopLocked(c, st)
 			s.recordDecisionLocked(c, newResult(decisionStopFailed, "stop failed"), fmt.Sprintf("Jetway gives up after %d attempts, so a machine can go on running", st.Tries), id, zerolog.WarnLevel)
 		}

@@ -17,6 +17,7 @@ import (
 const (
 	awsGroupVersion = "2011-01-01"   // of the API of Auto Scaling
 	awsOrderTag     = "jetway:order" // of the group: the ID of the last start, and the size that it asked for
+	awsStartsMax    = 100            // that a driver remembers
 	awsProtectMax   = 50             // instances in one request
 )
 
@@ -29,6 +30,13 @@ type awsDriver struct {
 	cfg    AWSConfig
 	client *aws.Client
 	mu     sync.Mutex // allows one order at a time, because each one depends on the size of the group
+	asked  []awsStart // the last ones; the tag of the group has only one
+}
+
+// awsStart is the size for which an order has asked.
+type awsStart struct {
+	order string
+	size  int
 }
 
 // awsGroup is an Auto Scaling group as AWS describes it.
@@ -62,14 +70,20 @@ func (d *awsDriver) Start(ctx context.Context, o Order) ([]string, error) {
 		return nil, fmt.Errorf("cannot start members in Auto Scaling group %q: %w", d.cfg.Group, err)
 	}
 	size := ((g.Desired+weight-1)/weight + o.Count) * weight
-	if done := g.sizeOf(o.ID); done > 0 {
-		size = done // the order was sent before
+	if o.MembersMax > 0 && o.MembersMax*weight <= g.Max { // then the group has instances that are still to join, as after AWS has replaced one
+		size = min(size, g.Max)
+	}
+	if i := slices.IndexFunc(d.asked, func(s awsStart) bool { return s.order == o.ID }); i >= 0 {
+		size = d.asked[i].size
+	} else if done := g.sizeOf(o.ID); done > 0 {
+		size = done // an earlier process has sent the order
 	} else if size > g.Max {
 		return nil, fmt.Errorf("cannot start members: the maximum size of Auto Scaling group %q is %d, and it would need %d; raise it so that max_app_instances fit", d.cfg.Group, g.Max, size)
 	} else if err := d.call(ctx, "CreateOrUpdateTags", "Tags.member.1.ResourceType", "auto-scaling-group", "Tags.member.1.ResourceId", d.cfg.Group,
 		"Tags.member.1.Key", awsOrderTag, "Tags.member.1.Value", fmt.Sprintf("%s %d", o.ID, size), "Tags.member.1.PropagateAtLaunch", "true"); err != nil {
 		return nil, err
 	}
+	d.asked = append(d.asked[max(len(d.asked)-awsStartsMax+1, 0):], awsStart{o.ID, size})
 	return nil, d.resize(ctx, g, max(size, g.Desired))
 }
 
@@ -157,7 +171,7 @@ func (d *awsDriver) stopRest(ctx context.Context, g *awsGroup, o *Order) error {
 	}
 	running, missing := -ended, o.Count-ended
 	for _, i := range g.Instances {
-		if !strings.HasPrefix(i.State, "Terminating") {
+		if !strings.HasPrefix(i.State, "Terminating") && !strings.HasSuffix(i.State, "Standby") { // the desired capacity does not count these
 			running++
 		}
 	}
@@ -208,7 +222,11 @@ func (d *awsDriver) end(ctx context.Context, g *awsGroup, id string) (ended bool
 				return false, err
 			}
 		}
-		return true, d.call(ctx, "TerminateInstanceInAutoScalingGroup", "InstanceId", id, "ShouldDecrementDesiredCapacity", "true")
+		err := d.call(ctx, "TerminateInstanceInAutoScalingGroup", "InstanceId", id, "ShouldDecrementDesiredCapacity", "true")
+		if err != nil && i.State == "InService" {
+			d.protect(ctx, []string{id}, true) // if this fails too, the next order does it
+		}
+		return true, err
 	}
 	return false, nil
 }

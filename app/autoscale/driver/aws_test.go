@@ -120,3 +120,30 @@ func TestAWSWeights(t *testing.T) {
 	f(harness.AWSGroup{Desired: 8, Weight: 4, More: types(4, 2)}, `2=8, 2=8 cannot start members in Auto Scaling group "web": its instance types have different weights`)
 	f(harness.AWSGroup{Desired: 8, Weight: 4, More: "<DesiredCapacityType>vcpu</DesiredCapacityType>"}, `2=8, 2=8 cannot start members in Auto Scaling group "web": its size is in vcpu`)
 }
+
+func TestAWSOverlappingOrders(t *testing.T) {
+	fake := harness.StartAWS(t)
+	fake.Use(t)
+	fake.SetGroup("web", harness.AWSGroup{Min: 5, Max: 8, Desired: 1})
+	d := &awsDriver{cfg: AWSConfig{Group: "web"}, client: aws.NewClient(aws.Config{})}
+	f := func(what string, sequence uint64, count, desired int) {
+		t.Helper()
+		o := startOrder(sequence, count)
+		o.MembersMax = 8
+		_, err := d.Start(t.Context(), o)
+		if g, _ := fake.Group("web"); err != nil || g.Desired != desired {
+			t.Errorf("%s: %v, desired capacity %d; want %d", what, err, g.Desired, desired)
+		}
+	}
+	f("the first start", 1, 4, 5)
+	stop := NewOrder(testKey(), ActionStop, 2)
+	stop.Member = "i-web1"
+	err := d.Stop(t.Context(), stop)
+	if g, _ := fake.Group("web"); err == nil || g.Unprotected["i-web1"] {
+		t.Errorf("a refused stop: %v, unprotected: %v", err, g.Unprotected)
+	}
+	f("the next start", 3, 1, 6)
+	f("the first start again", 1, 4, 6)
+	f("up to the maximum", 4, 2, 8)
+	f("for an instance that AWS replaces", 5, 1, 8)
+}

@@ -90,7 +90,7 @@ type Order struct {
 	Joined      []string `json:"joined,omitempty"`
 
 	MembersMax int  `json:"-"` // that the cluster may have after a start, with those that are stopping; 0: not known
-	IsRepeat   bool `json:"-"` // the start may have been sent before
+	IsRepeat   bool `json:"-"` // the order may have been sent before
 }
 
 // Key returns the cluster that the order is for.

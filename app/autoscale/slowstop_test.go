@@ -1,0 +1,31 @@
+package autoscale
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"jetway/app/autoscale/driver"
+)
+
+// TestSlowStop: while the driver has not confirmed a stop, no other member goes in its place. The member returns if it is needed.
+func TestSlowStop(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.members = []MemberLoad{{ID: "a", State: "up"}, {ID: "b", State: "up"}}
+		var first atomic.Pointer[driver.Order]
+		r.stop = func(_ context.Context, o driver.Order) error {
+			if !first.CompareAndSwap(nil, &o) && (o.ID != first.Load().ID || !o.IsRepeat) {
+				t.Errorf("%+v follows %+v", o, first.Load())
+			}
+			return driver.ErrUnconfirmed
+		}
+		r.run()
+		r.scale(new(1))
+		r.want(r.after(20*time.Minute), "1 up, 1 draining")
+		r.scale(new(2))
+		if r.want(r.after(10*time.Second), "2 up, 0 draining"); len(r.starts()) > 0 {
+			t.Errorf("starts: %+v", r.starts())
+		}
+	})
+}
