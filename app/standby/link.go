@@ -39,6 +39,7 @@ type link struct {
 	ownStatus    func() Status // returns our status, which the peer receives
 	clock        *replica.Clock
 	fullSyncRate int64 // bytes of full syncs per second
+	isProcess    bool  // see ServeProcess
 
 	// peerProgress outlives the link. Its mutex guards all below, and the fields
 	// of kinds.

@@ -35,7 +35,7 @@ func (m *Mesh) ServeProcess(ctx context.Context, raw net.Conn) error {
 	now := time.Now()
 	p := &peer{nodeID: theirs.NodeID, name: theirs.Name, stateSince: now}
 	c.link = newLink(m.kinds, &theirs, m.ownHello.Generation, &p.progress, m.ownStatus, &m.clock, m.cfg.FullSyncRate, now)
-	p.conn = c
+	p.conn, c.link.isProcess = c, true
 	m.mu.Lock()
 	m.processes = append(m.processes, p)
 	m.mu.Unlock()

@@ -196,14 +196,17 @@ func (k *kindLink) queueAckLocked(shard int) {
 
 // applyChanges applies changes of one or several shards.
 func (l *link) applyChanges(k *kindLink, r *replica.Decoder) error {
-	records, changed := 0, 0
+	records, changed, apply := 0, 0, k.Apply
+	if relay, is := k.State.(replica.Relay); is && l.isProcess {
+		apply = relay.Relay
+	}
 	for len(r.Bytes) > 0 {
 		shard, from, upTo := k.readShard(r), r.Uint(), r.Uint()
 		n, encoded := r.Int(replica.BatchRecordsMax-records), r.Text()
 		if r.Invalid || upTo < from {
 			return errInvalidFrame
 		}
-		c, err := k.Apply(shard, n, encoded)
+		c, err := apply(shard, n, encoded)
 		if err != nil {
 			return err
 		}

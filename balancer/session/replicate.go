@@ -168,7 +168,23 @@ func (s *Store) Apply(_, n int, records []byte) (changed int, err error) {
 	return s.applyAll(n, records, time.Now())
 }
 
+// Relay implements replica.Relay.
+func (s *Store) Relay(_, n int, records []byte) (changed int, err error) {
+	return s.applyEach(n, records, time.Now(), func(k SessionKey) {
+		sh := s.shard(&k)
+		sh.mu.Lock()
+		defer sh.mu.Unlock()
+		if c, _ := sh.find(&k); c != nil {
+			sh.recordChange(c.slot())
+		}
+	})
+}
+
 func (s *Store) applyAll(n int, records []byte, now time.Time) (changed int, err error) {
+	return s.applyEach(n, records, now, func(SessionKey) {})
+}
+
+func (s *Store) applyEach(n int, records []byte, now time.Time, onChange func(SessionKey)) (changed int, err error) {
 	if len(records) != n*recordBytes {
 		return 0, fmt.Errorf("cannot read %d sessions: %w", n, replica.ErrInvalidRecord)
 	}
@@ -180,6 +196,7 @@ func (s *Store) applyAll(n int, records []byte, now time.Time) (changed int, err
 		}
 		if s.apply(&r, now) {
 			changed++
+			onChange(r.key)
 		}
 	}
 	s.stats.fromPeers.Add(uint64(changed))

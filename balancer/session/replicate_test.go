@@ -98,6 +98,23 @@ func TestReplicate(t *testing.T) {
 	checkCounts(t, b)
 }
 
+// TestRelay: a session that the old process of an upgrade learns reaches the peers as a change of the new one, once.
+func TestRelay(t *testing.T) {
+	old, next := newStore(t, Options{Node: 1, Replicated: true}), newStore(t, Options{Node: 1, Replicated: true})
+	peer := newStore(t, Options{Node: 2, Replicated: true})
+	now, shard, b := time.Now(), int(key0(1)%Shards), replica.NewBatch()
+	old.Learn(Session{Key: key(1), Member: 1, Timeout: time.Minute}, now)
+	old.LocalChanges(shard, 0, b)
+	for range 2 {
+		next.Relay(shard, b.Count(), b.Records())
+	}
+	var cursors [Shards]uint64
+	pull(t, next, peer, &cursors, now)
+	if _, ok := peer.Get(key(1), now); !ok || cursors[shard] != 1 {
+		t.Errorf("the peer has it: %v, after %d changes", ok, cursors[shard])
+	}
+}
+
 // TestDeletedStaysDeleted: a peer that was away sends an old copy of a deleted
 // session.
 func TestDeletedStaysDeleted(t *testing.T) {

@@ -38,6 +38,12 @@ type State interface {
 	Digest(shard int) (sum, newest uint64)
 }
 
+// Relay is a State whose changes must not wait for the next comparison of digests, if they come from a process that has no peers any more.
+type Relay interface {
+	// Relay is Apply, and adds what has changed to LocalChanges.
+	Relay(shard, n int, records []byte) (changed int, err error)
+}
+
 // Peers is what a Map or Reports must know about the load balancers that share it.
 // standby.Mesh.Share sets it.
 type Peers struct {
