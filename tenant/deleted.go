@@ -3,6 +3,7 @@ package tenant
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"strconv"
@@ -77,6 +78,9 @@ func (l *List) since(id ID, deletedAt int64) (_ int64, isThere bool) {
 
 // DeletedAt returns when the last tenant with an ID was deleted, by the comments of the file; 0: none was.
 func (l *List) DeletedAt(id ID) int64 { return l.removed.deleted[id].at }
+
+// IsDeletedByID reports whether the operator has named the ID in that deletion.
+func (l *List) IsDeletedByID(id ID) bool { return l.removed.deleted[id].isByID }
 
 // WhoHas returns the tenant that has a name, if that is known without a query. It starts none.
 func (r *Resolver) WhoHas(name string) Who {
@@ -160,15 +164,20 @@ func (l *List) SetWrittenAt(at int64) { l.writtenAt = at }
 // deletedMark begins the comment NAME/ID/TIME, which tells every load balancer that gets the file of a deletion.
 const deletedMark = "#deleted "
 
+// byIDMark ends that comment if the operator has named the ID.
+const byIDMark = "/by-id"
+
 // commentTime is the layout of times in comments.
 const commentTime = "2006-01-02T15:04:05.000Z"
 
 type notedDeletion struct {
-	name string
-	at   int64
+	name   string
+	at     int64
+	isByID bool
 }
 
 func (d *Removed) noteDeletion(comment string) {
+	comment, isByID := strings.CutSuffix(comment, byIDMark)
 	name, rest, _ := strings.Cut(comment, "/")
 	number, when, _ := strings.Cut(rest, "/")
 	public, err1 := strconv.ParseInt(number, 10, 64)
@@ -178,7 +187,7 @@ func (d *Removed) noteDeletion(comment string) {
 	}
 	id := KeyOf(name, public)
 	if at.UnixMilli() > d.deleted[id].at {
-		d.deleted[id] = notedDeletion{strings.Clone(name), at.UnixMilli()}
+		d.deleted[id] = notedDeletion{strings.Clone(name), at.UnixMilli(), isByID}
 	}
 	hosts, _ := ParseOwnHosts(name, d.rowHosts[id]) // an invalid cell has served nothing
 	for _, h := range hosts {
@@ -226,11 +235,21 @@ func (l *List) ReturningTenant(next *List) (first string) {
 }
 
 // Delete is Remove, and notes that all that Jetway has of the tenant is to end.
-func (f *CSVFile) Delete(name string, now time.Time) error {
+func (f *CSVFile) Delete(name string, now time.Time) error { return f.deleteWithMark(name, now, "") }
+
+// DeleteByID is Delete, if the tenant has this ID. Other sites then keep a tenant with another one.
+func (f *CSVFile) DeleteByID(name string, id ID, now time.Time) error {
+	if e := f.Get(name); e.Name != "" && e.ID != id {
+		return fmt.Errorf("id is %d, but tenant %s has the ID %d; nothing is deleted", id, e.Name, e.ID)
+	}
+	return f.deleteWithMark(name, now, byIDMark)
+}
+
+func (f *CSVFile) deleteWithMark(name string, now time.Time, mark string) error {
 	e := f.Get(name)
 	err := f.Remove(name)
 	if err == nil {
-		f.sheet.AddComment(deletedMark + e.Name + "/" + strconv.FormatInt(int64(e.ID), 10) + "/" + now.UTC().Format(commentTime))
+		f.sheet.AddComment(deletedMark + e.Name + "/" + strconv.FormatInt(int64(e.ID), 10) + "/" + now.UTC().Format(commentTime) + mark)
 	}
 	return err
 }

@@ -42,6 +42,7 @@ it is a CSV file. They keep its form and comments. Jetway need not run for this.
 If it runs, it uses a change within two seconds. "jetway apply" copies the file
 to the other load balancers. They fail if another program changes the file
 meanwhile, but one that saves later can undo them. A missing file counts as new.
+An edit prints no JSON.
 
 Exit codes: 0 success, 1 failure, 2 the command line is wrong.`
 	c.Example = "  jetway tenants top\n  jetway tenants add acme.com"

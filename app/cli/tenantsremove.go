@@ -28,7 +28,8 @@ service, remove the tenant first; then Jetway must run.
 
 With a database or service, do this before another tenant gets the name. Later
 it is refused. Scripts should give --id: by the name alone, Jetway deletes the
-tenant that it has last seen with it, even if that one is only renamed.`,
+tenant that it has last seen with it, even if that one is only renamed. One
+that a deletion has spared always needs --id.`,
 		Example: "  jetway tenants remove acme.com\n  jetway tenants remove acme.com --id 42"}
 	var id int64
 	c.Flags().Int64Var(&id, "id", 0, "delete only the tenant with this `number`, also if an editor has removed its line")
@@ -39,10 +40,12 @@ tenant that it has last seen with it, even if that one is only renamed.`,
 		return requireTenantName(c, args)
 	}, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
 		name := strings.ToLower(args[0])
-		if e := f.Get(name); id != 0 && e.Name != "" && int64(e.ID) != id {
-			return "", fmt.Errorf("--id is %d, but tenant %s has the ID %d; nothing is deleted", id, name, e.ID)
+		var err error
+		if id == 0 {
+			err = f.Delete(name, time.Now())
+		} else {
+			err = f.DeleteByID(name, tenant.ID(id), time.Now())
 		}
-		err := f.Delete(args[0], time.Now())
 		if errors.Is(err, tenant.ErrNotFound) {
 			err = fmt.Errorf("%w\nif an editor has removed its line, add --id or send DELETE /api/v1/tenants/%s to delete the rest", err, name)
 		}

@@ -103,7 +103,7 @@ func (d *decoder) checkPlaces(c *Config) {
 	}
 	d.checkTerms(c)
 	if identify := d.at(&t.Identify); identify != nil && d.at(&t.Directory) == nil && !t.RefuseUnknown && !t.PlacesByName {
-		d.warn(identify, "no tenant can be found, because there is no tenant directory", "tenants.directory")
+		d.warn(identify, "no tenant can be known, because there is no tenant directory", "tenants.directory")
 	}
 	d.checkResidency(c)
 }

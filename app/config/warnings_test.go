@@ -23,7 +23,7 @@ func TestWarnings(t *testing.T) {
 		}
 	}
 	f(base, `domain "a" gets no requests by tenant ID`, "b/worker will have no members")
-	f(smallest+`tenants: {identify: [{query: a}]}`, "no tenant can be found, because there is no tenant directory")
+	f(smallest+`tenants: {identify: [{query: a}]}`, "no tenant can be known, because there is no tenant directory")
 	f(strings.Replace(smallest, "loadbalancer: {", "loadbalancer: {zone: a, ", 1), "zone has no effect, because there are no other load balancers")
 	f(smallest+`tenants: {unknown: refuse}`, "will refuse every request that names a tenant")
 	f(strings.Replace(smallest, "host:", "sub_domain: mgt, host:", 1), `member "127.0.0.1:9763" serves d/mgt, which is in no service`, "d/worker will have no members")

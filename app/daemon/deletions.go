@@ -242,7 +242,10 @@ func (k *orderKeeper) takeDeletionsLocked(l *tenant.List) {
 			inUse[name] = true
 		}
 		if k.book.DeletedAt([]byte(name), next.ID) < next.Since {
-			k.book.Delete(orders.Deletion{Tenant: name, ID: next.ID, At: next.Since})
+			k.book.Delete(orders.Deletion{Tenant: name, ID: next.ID, At: next.Since, IsByID: l.IsDeletedByID(next.ID)})
+			if time.Since(time.UnixMilli(next.Since)) < time.Hour { // a new folder learns all earlier ones
+				k.Log.Info().Str("code", "tenant_deleted").Str("tenant", name).Int64("tenant_id", next.ID.Public()).Msg("the tenants file says that a tenant is deleted")
+			}
 		}
 	}
 	if len(inUse) > 0 { // a peer can get the new tenants file without the new keys file

@@ -189,7 +189,11 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 			return nil, err
 		}
 		others, _ := c.withoutCurrent(known)
-		c.noteSpared(name, c.spareOthers(name, id, others))
+		others = c.spareOthers(name, id, others)
+		if c.noteSpared(name, others); len(others) > 0 && !slices.Contains(known, id) && len(keys) > 0 {
+			keys = nil
+			c.Note("the API keys under this name have not ended, because they can be those of that tenant")
+		}
 	} else if ids, err = c.withoutEarlier(name, ids, last); err != nil {
 		return nil, err
 	}

@@ -391,6 +391,11 @@ func TestDeletionByID(t *testing.T) {
 	f := newFleet(t, "eu").start()
 	b := f.all[0]
 	older, _ := os.ReadFile(filepath.Join(b.Dir, "tenants.csv"))
+	b.edit(t, "tenants.csv", "acme,1\n", "")
+	b.must(t, "tenants remove acme --id 991")
+	if b.edit(t, "tenants.csv", "state,2\n", "acme,1\nstate,2\n"); b.request("GET", "acme.app.test", "/", key(1)) != "a" {
+		t.Error("a mistyped ID has ended the keys of the name")
+	}
 	b.must(t, "tenants remove acme --id 1")
 	b.must(t, "tenants add acme --id 30")
 	if out := b.must(t, "tenants show acme -o json"); !strings.Contains(out, `"id": 30`) {
@@ -427,6 +432,10 @@ func TestDeletionByIDAtOtherSite(t *testing.T) {
 	if out, err := near.command(t, "tenants", "remove", "moved", "--id", "2"); err == nil || !strings.Contains(out, "knows as tenant state") {
 		t.Errorf("the ID of another missing tenant: %v %s", err, out)
 	}
+	far.edit(t, "tenants.csv", "traced,5\n", "traced,55\n")
+	far.must(t, "tenants state traced suspended")
+	far.edit(t, "tenants.csv", "traced,55\n", "")
+	near.must(t, "tenants remove traced --id 5")
 	near.must(t, "tenants remove moved --id 4")
 	harness.Eventually(t, "the other site has followed both", func() bool { return !strings.Contains(far.api("GET", "/orders").text, `"moved"`) })
 	f.settle()
@@ -434,4 +443,6 @@ func TestDeletionByIDAtOtherSite(t *testing.T) {
 		b.edit(t, "tenants.csv", "paused,3\n", "paused,3\nstate,2\n")
 		b.expect(t, "state", "403")
 	}
+	far.edit(t, "tenants.csv", "paused,3\n", "paused,3\ntraced,55\n")
+	far.expect(t, "traced", "403")
 }

@@ -73,7 +73,7 @@ func (d *Changes) compareSessions(before, after *Side) {
 		case x.Mode != y.Mode:
 			d.addBrokenSessions(all, "all sessions of %s: affinity.mode changes from %s to %s", b.Key, x.Mode, y.Mode)
 		case x.KeyFile != y.KeyFile:
-			d.addBrokenSessions(all, "all sessions of %s, unless the new key_file also contains the old key", b.Key)
+			d.addBrokenSessions(all, "all sessions of %s, unless the new key_file also contains the key of an earlier key_file", b.Key)
 		case x.KeyFile == "" && (x.Mode == balancer.AffinityCookie || x.Mode == balancer.AffinityLearn) && losesSharedKey(before.cfg, after.cfg):
 			d.addBrokenSessions(all, "all sessions of %s: their key came from that of the peers or sites", b.Key)
 		case x.Mode == balancer.AffinityCookie && x.Cookie.Name != y.Cookie.Name:
