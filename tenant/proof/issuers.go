@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	fetchTimeout     = 3 * time.Second
+	fetchTimeout     = 3 * time.Second // for each request
 	peersTimeout     = time.Second
 	fetchesAtOnce    = 16
 	responseBytesMax = 1 << 20
@@ -62,6 +62,15 @@ type source struct {
 }
 
 func (s source) address() string { return s.Issuer + s.URL }
+
+// isOfNeighbour reports whether a key is bound to another issuer of the same host. Entra lists that of its personal accounts for
+// all tenants. One with a placeholder is for each of them.
+func (s source) isOfNeighbour(k *key) bool {
+	own, err1 := url.Parse(s.Issuer)
+	bound, err2 := url.Parse(k.jwk.Issuer)
+	return err1 == nil && err2 == nil && own.Host != "" && own.Host == bound.Host && !strings.Contains(k.jwk.Issuer, "{") &&
+		!strings.EqualFold(strings.TrimSuffix(own.Path, "/"), strings.TrimSuffix(bound.Path, "/"))
+}
 
 // String is for messages.
 func (s source) String() string { return withoutQuery(s.address()) }
@@ -281,30 +290,31 @@ func (s *keySet) keysNotNewFor(other *keySet) []*key {
 }
 
 func (s *keySet) fetch() (list keyList, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
-	defer cancel()
 	if s.source.URL != "" {
 		s.url = s.source.URL
 	} else if s.url == "" || time.Since(s.foundAt) >= refreshAfter {
-		if err := s.discover(ctx); err != nil {
+		if err := s.discover(); err != nil {
 			return list, err
 		}
 	}
-	data, err := s.get(ctx, s.url)
+	data, err := s.get(s.url)
 	if err != nil {
 		return list, err
 	}
 	if list, err = parseKeySet(data, false); err != nil {
 		return list, fmt.Errorf("%.200q %w", withoutQuery(s.url), err)
 	}
+	if list.keys = slices.DeleteFunc(list.keys, s.source.isOfNeighbour); list.none == nil && len(list.keys) == 0 {
+		list.none = errors.New("has only keys for other issuers")
+	}
 	return list, nil
 }
 
 // discover finds the address of the keys (OpenID Connect Discovery 1.0, 4).
-func (s *keySet) discover(ctx context.Context) error {
+func (s *keySet) discover() error {
 	issuer := s.source.Issuer
 	address := strings.TrimSuffix(issuer, "/") + "/.well-known/openid-configuration"
-	data, err := s.get(ctx, address)
+	data, err := s.get(address)
 	if err != nil {
 		return err
 	}
@@ -326,7 +336,9 @@ func (s *keySet) discover(ctx context.Context) error {
 	return nil
 }
 
-func (s *keySet) get(ctx context.Context, address string) ([]byte, error) {
+func (s *keySet) get(address string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
+	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, outbound.Escape(address), nil)
 	if err != nil {
 		return nil, err

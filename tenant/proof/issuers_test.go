@@ -30,3 +30,25 @@ func TestSilentHandshake(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowIssuer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newSigner("a")
+		s := newScene(t, usual(), nil, a)
+		s.issuer.delay = 2 * time.Second
+		s.run(t)
+		s.want(t, a.sign(nil), "acme")
+	})
+}
+
+func TestKeyOfNeighbour(t *testing.T) {
+	for bound, want := range map[string]string{issuerURL: "acme", issuerURL + "/{tenantid}": "acme", "https://other.test/v2.0": "acme", issuerURL + "/consumers": errSignature.Error()} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newSigner("a")
+			a.jwk.Issuer = bound
+			s := newScene(t, usual(), nil, a, newSigner("b"))
+			s.run(t)
+			s.want(t, a.sign(nil), want)
+		})
+	}
+}

@@ -42,6 +42,8 @@ type jwk struct {
 	X   string `json:"x,omitempty"`
 	Y   string `json:"y,omitempty"`
 	K   string `json:"k,omitempty"`
+
+	Issuer string `json:"issuer,omitempty"` // only Entra has it
 }
 
 const (

@@ -71,6 +71,7 @@ type issuer struct {
 	mu       sync.Mutex
 	keys     []jwk
 	isDown   bool
+	delay    time.Duration
 	hasNoURI bool // its configuration does not say where the keys are
 	fetches  int
 	asked    map[string]bool
@@ -86,6 +87,9 @@ func (i *issuer) set(isDown bool, keys ...signer) {
 }
 
 func (i *issuer) RoundTrip(r *http.Request) (*http.Response, error) {
+	if time.Sleep(i.delay); r.Context().Err() != nil {
+		return nil, r.Context().Err()
+	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.asked[r.URL.String()] = true; i.isDown {
