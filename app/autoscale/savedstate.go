@@ -69,6 +69,7 @@ type PendingStop struct {
 
 	retryAt        time.Time
 	callInProgress bool
+	failures       int // the tries that the driver has refused
 }
 
 func (h *SavedState) encode() []byte {

@@ -2,6 +2,7 @@ package autoscale
 
 import (
 	"context"
+	"io"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -26,6 +27,25 @@ func TestSlowStop(t *testing.T) {
 		r.scale(new(2))
 		if r.want(r.after(10*time.Second), "2 up, 0 draining"); len(r.starts()) > 0 {
 			t.Errorf("starts: %+v", r.starts())
+		}
+	})
+}
+
+// TestSlowStopFailsOnce: attempts that were not confirmed are no failures.
+func TestSlowStopFailsOnce(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.members = []MemberLoad{{ID: "a", State: "up"}, {ID: "b", State: "up"}}
+		var orders []string
+		r.stop = func(ctx context.Context, o driver.Order) error {
+			if orders = append(orders, o.ID); len(orders) <= 3 {
+				return []error{driver.ErrUnconfirmed, driver.ErrUnconfirmed, io.ErrUnexpectedEOF}[len(orders)-1]
+			}
+			return r.world.Stop(ctx, o)
+		}
+		r.run()
+		r.scale(new(1))
+		if r.want(r.after(time.Minute), "1 up, 0 draining"); len(orders) != 4 || orders[3] != orders[0] {
+			t.Error(orders)
 		}
 	})
 }

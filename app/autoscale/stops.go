@@ -133,7 +133,7 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 		case c.isUndrained(st):
 			s.keepUndrainedLocked(c, now, st)
 		case st.Order != nil && m != nil && !m.IsFailing && st.Tries >= stopTriesMax && c.lacksMembers():
-			s.keepMemberLocked(c, st, fmt.Sprintf("it is needed again, and %d attempts to stop it were not confirmed", st.Tries), now.Add(backoffMax))
+			s.keepMemberLocked(c, st, fmt.Sprintf("it is needed again, and %d attempts to stop it were not confirmed", st.Tries), now)
 			c.input.Ready++
 			s.publishStateLocked()
 		case st.Order != nil:
@@ -242,7 +242,10 @@ func (s *Scaler) handleStopResult(c *cluster, id string, err error) {
 		st.retryAt = now.Add(min(resendPauseMin<<min(st.Tries-1, 10), backoffMax))
 		// A stop that is not confirmed can be under way, so no other member may go in its place.
 		isVisible := st.Member != "" && c.findMember(st.Member) != nil
-		if isVisible && st.Tries >= stopTriesMax && !errors.Is(err, driver.ErrUnconfirmed) {
+		if !errors.Is(err, driver.ErrUnconfirmed) {
+			st.failures++
+		}
+		if isVisible && st.failures >= stopTriesMax {
 			s.keepMemberLocked(c, st, fmt.Sprintf("%d attempts to stop it failed; last error: %s", st.Tries, err), time.Time{})
 		} else if !isVisible && st.Tries >= 2*stopTriesMax {
 			s.removeStopLocked(c, st)
