@@ -29,7 +29,8 @@ across a restart. With peers, run the command on one of them.
 Another "on" replaces the message and the addresses. Without arguments, it shows
 the services that are in maintenance.
 
-Another service stays open, also if it has the same host and members.`,
+Another service stays open, also if it has the same host and members. A request
+that lacks a required credential still gets 401.`,
 		Example: `  jetway maintenance on shop --message "Back at 14:00 UTC." --allow-from 203.0.113.7
   jetway maintenance
   jetway maintenance off shop`,

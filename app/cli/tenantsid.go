@@ -121,6 +121,9 @@ func noteEdit(c *cobra.Command, path string, args []string, e order.Edit) {
 		return
 	}
 	e.Command = c.CommandPath() + " " + args[0]
+	if c.Name() == "remove" && len(e.Removed) == 1 && e.Removed[0] > 0 { // an operator repeats it where the name can have its next tenant
+		e.Command += fmt.Sprintf(" --id %d", int64(e.Removed[0]))
+	}
 	if err := order.NoteEdit(path, e); err != nil {
 		fmt.Fprintf(c.ErrOrStderr(), "cannot note this change, so \"jetway apply\" could drop it: %v (warning)\n", err)
 	}

@@ -85,6 +85,9 @@ func deleteThroughAPI(c *cobra.Command, cl *client, name string) error {
 		_, err = c.OutOrStdout().Write(body)
 		return err
 	}
+	if err == nil && v.ID != 0 {
+		fmt.Fprintf(c.OutOrStdout(), "tenant %s with the ID %d is deleted\n", printable(v.Tenant), v.ID)
+	}
 	printNotes(c.ErrOrStderr(), v.Notes)
 	return err
 }

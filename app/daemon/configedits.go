@@ -33,7 +33,8 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 			drops = edits.Dropped(func(e order.Edit, name string) bool {
 				// If the new file is from after a removal, its line with that name is of another tenant.
 				isNoted := nowList != nil && thenList != nil && len(e.Removed) == len(e.Tenants) && !slices.ContainsFunc(e.Removed, func(id tenant.ID) bool {
-					return thenList.DeletedAt(id) < max(nowList.DeletedAt(id), 1)
+					isGoneToo := id > 0 && thenList.DeletedAt(id) > 0 && !thenList.HasID(id)
+					return !isGoneToo && thenList.DeletedAt(id) < max(nowList.DeletedAt(id), 1)
 				})
 				return now[name] != then[name] && !isNoted
 			})

@@ -212,6 +212,25 @@ func TestApplyKnowsRemovalWithoutIDs(t *testing.T) {
 	}
 }
 
+// TestApplyKnowsRemovalAtBoth: the other operator was first, and has given the name to a new tenant.
+func TestApplyKnowsRemovalAtBoth(t *testing.T) {
+	removedAt := func(at time.Time) string {
+		file, _ := tenant.ParseCSVFile("name,id\nacme.com,42\nzed,43\n", new(tenant.Columns))
+		file.Delete("acme.com", at)
+		text, _ := file.Text()
+		return text
+	}
+	earlier := removedAt(time.Now().Add(-time.Minute))
+	for next, want := range map[string]int{earlier + "acme.com,44\n": 0, earlier + "acme.com,42\n": 1} {
+		r := newReloadFixture(t)
+		r.write("tenants.csv", removedAt(time.Now()))
+		order.NoteEdit(filepath.Join(filepath.Dir(r.path), "tenants.csv"), order.Edit{Command: "remove", Tenants: []string{"acme.com"}, Removed: []tenant.ID{42}})
+		if p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: next}); err != nil || len(p.Drops) != want {
+			t.Errorf("%q drops %q, %v", next, p.Drops, err)
+		}
+	}
+}
+
 func TestApplyOfOtherKeysFileNamesDrops(t *testing.T) {
 	r, hash := newReloadFixture(t), strings.Repeat("ab", 32)
 	conf := func(keys string) string {

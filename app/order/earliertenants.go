@@ -96,12 +96,17 @@ func (e *Env) answerNames(_ context.Context, body []byte) ([]byte, error) {
 	return json.Marshal(e.Directory.NamesOf(ids))
 }
 
-// checkIDFits refuses an ID that looks mistyped: Jetway knows other tenants with the name, and the ID only with another name.
-func (e *Env) checkIDFits(name string, id tenant.ID, known []tenant.ID) error {
-	if slices.Contains(known, id) || !slices.ContainsFunc(known, func(other tenant.ID) bool { return other > 0 }) {
+// checkIDFits refuses an ID that looks mistyped, because Jetway knows it only with another name. But a cache can have missed
+// that it was renamed to one that no other tenant has had.
+func (c *Call) checkIDFits(name string, id tenant.ID, known []tenant.ID) error {
+	if slices.Contains(known, id) {
 		return nil
 	}
-	if names := e.Directory.NamesOf([]tenant.ID{id}); len(names) > 0 && !slices.Contains(names, name) {
+	switch names := c.Directory.NamesOf([]tenant.ID{id}); {
+	case len(names) == 0 || slices.Contains(names, name):
+	case c.Directory.IsCached() && !slices.ContainsFunc(known, func(other tenant.ID) bool { return other > 0 }):
+		c.Note("Jetway has known this ID as tenant " + names[0])
+	default:
 		return conflict(fmt.Errorf("id is %d, which Jetway knows as tenant %s, and not as %s; nothing is deleted", id, names[0], name))
 	}
 	return nil

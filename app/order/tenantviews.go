@@ -200,7 +200,9 @@ absent ones know, also a pause in more services.
 The pause lasts until "jetway tenants resume", also across restarts. Requests that
 wait longer than tenants.pause.time get 503.
 
-A client of the API that closes its sending side ends the wait, and gets 409.`,
+A client of the API that closes its sending side ends the wait, and gets 409.
+An upgrade of this load balancer ends it too. The tenant stays paused, so repeat
+the command.`,
 			Example: "  jetway tenants pause acme && ./migrate acme; jetway tenants resume acme"},
 		{Below: "tenants", Use: "resume NAME", Op: resume, Args: name, Check: CheckTenantName, Print: is("is resumed"),
 			Short: "End the pause of a tenant",
@@ -219,6 +221,8 @@ wins even if that one has, so find out first where the data is.`,
 They load a changed tenants file. It fails if one of them could not. Its own hosts
 and API keys are looked up at their next use; if that fails, a key gets 503, and
 so does an issuer's ID. With acme, Jetway then checks the hosts.
+Orders follow a rename about 5 seconds after Jetway has seen the new name. Until
+then, they also count for the next tenant with the old one.
 
 Replace a tenants file by renaming a whole one. If you move the old one away
 and then write a new one, any order can load the first half of that.`,

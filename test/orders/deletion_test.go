@@ -429,8 +429,10 @@ func TestDeletionByIDAtOtherSite(t *testing.T) {
 	if out := near.must(t, "tenants remove state --id 99"); !strings.Contains(out, "state --id 2") {
 		t.Errorf("a mistyped ID gets %q", out)
 	}
-	if out, err := near.command(t, "tenants", "remove", "moved", "--id", "2"); err == nil || !strings.Contains(out, "knows as tenant state") {
-		t.Errorf("the ID of another missing tenant: %v %s", err, out)
+	for _, name := range []string{"moved", "nobody"} {
+		if out, err := near.command(t, "tenants", "remove", name, "--id", "2"); err == nil || !strings.Contains(out, "knows as tenant state") {
+			t.Errorf("%s with the ID of another missing tenant: %v %s", name, err, out)
+		}
 	}
 	far.edit(t, "tenants.csv", "traced,5\n", "traced,55\n")
 	far.must(t, "tenants state traced suspended")
