@@ -63,15 +63,6 @@ type source struct {
 
 func (s source) address() string { return s.Issuer + s.URL }
 
-// isOfNeighbour reports whether a key is bound to another issuer of the same host. Entra lists that of its personal accounts for
-// all tenants. One with a placeholder is for each of them.
-func (s source) isOfNeighbour(k *key) bool {
-	own, err1 := url.Parse(s.Issuer)
-	bound, err2 := url.Parse(k.jwk.Issuer)
-	return err1 == nil && err2 == nil && own.Host != "" && own.Host == bound.Host && !strings.Contains(k.jwk.Issuer, "{") &&
-		!strings.EqualFold(strings.TrimSuffix(own.Path, "/"), strings.TrimSuffix(bound.Path, "/"))
-}
-
 // String is for messages.
 func (s source) String() string { return withoutQuery(s.address()) }
 
@@ -303,9 +294,6 @@ func (s *keySet) fetch() (list keyList, err error) {
 	}
 	if list, err = parseKeySet(data, false); err != nil {
 		return list, fmt.Errorf("%.200q %w", withoutQuery(s.url), err)
-	}
-	if list.keys = slices.DeleteFunc(list.keys, s.source.isOfNeighbour); list.none == nil && len(list.keys) == 0 {
-		list.none = errors.New("has only keys for other issuers")
 	}
 	return list, nil
 }

@@ -2,6 +2,7 @@ package proof
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"net"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"jetway/internal/outbound"
+	"jetway/tenant"
 )
 
 // TestSilentHandshake: a fetch that has given up leaves no connection behind.
@@ -45,7 +47,9 @@ func TestKeyOfNeighbour(t *testing.T) {
 	for bound, want := range map[string]string{issuerURL: "acme", issuerURL + "/{tenantid}": "acme", "https://other.test/v2.0": "acme", issuerURL + "/consumers": errSignature.Error()} {
 		synctest.Test(t, func(t *testing.T) {
 			a := newSigner("a")
-			a.jwk.Issuer = bound
+			a.jwk.Issuer = boundIssuer(bound)
+			file, _ := json.Marshal(fields{"keys": []jwk{a.jwk}})
+			newScene(t, tenant.JWT{Issuer: issuerURL, Claim: "org", KeysFile: "keys.json"}, file).want(t, a.sign(nil), want)
 			s := newScene(t, usual(), nil, a, newSigner("b"))
 			s.run(t)
 			s.want(t, a.sign(nil), want)

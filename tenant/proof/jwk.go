@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -43,7 +44,27 @@ type jwk struct {
 	Y   string `json:"y,omitempty"`
 	K   string `json:"k,omitempty"`
 
-	Issuer string `json:"issuer,omitempty"` // only Entra has it
+	Issuer boundIssuer `json:"issuer,omitempty"`
+}
+
+// boundIssuer is the one for which Entra means a key. It lists that of its personal accounts for all tenants.
+type boundIssuer string
+
+// UnmarshalJSON ignores what is no text, because no standard has this field.
+func (b *boundIssuer) UnmarshalJSON(data []byte) error {
+	json.Unmarshal(data, (*string)(b))
+	return nil
+}
+
+// excludes reports whether issuer is another one of the same host. A placeholder stands for each of them.
+func (b boundIssuer) excludes(issuer string) bool {
+	if b == "" || strings.Contains(string(b), "{") {
+		return false
+	}
+	bound, err1 := url.Parse(string(b))
+	other, err2 := url.Parse(issuer)
+	return err1 == nil && err2 == nil && bound.Host != "" && bound.Host == other.Host &&
+		!strings.EqualFold(strings.TrimSuffix(bound.Path, "/"), strings.TrimSuffix(other.Path, "/"))
 }
 
 const (

@@ -253,6 +253,7 @@ func (t *Tokens) checkWith(r *TokenRule, claims jwt.MapClaims, s *signature, q *
 	if r.file == nil {
 		token.set = t.issuers.use(r.sourceFor(inIssuer), r.client, q.Now)
 	}
+	s.issuer = textOf(claims["iss"])
 	if token.key, err = t.verify(s, token.set, t.keysOfOtherRules(token, claims, *q), q); err != nil {
 		return nil, err
 	}
@@ -313,6 +314,7 @@ func (t *Tokens) keysOfOtherRules(token *Token, claims jwt.MapClaims, q Request)
 type signature struct {
 	method    jwt.SigningMethod
 	kid, text string
+	issuer    string
 	bytes     []byte
 }
 
@@ -329,7 +331,7 @@ func (s *signature) fits(k *key) bool {
 // signer returns the key that has made the signature; nil: none of these.
 func (s *signature) signer(keys []*key) *key {
 	for _, k := range keys {
-		if s.fits(k) && s.method.Verify(s.text, s.bytes, k.public) == nil {
+		if s.fits(k) && !k.jwk.Issuer.excludes(s.issuer) && s.method.Verify(s.text, s.bytes, k.public) == nil {
 			return k
 		}
 	}
