@@ -69,7 +69,8 @@ type PendingStop struct {
 
 	retryAt        time.Time
 	callInProgress bool
-	failures       int // the tries that the driver has refused
+	hasLeft        bool // its member has, after the order
+	failures       int  // the tries that the driver has refused
 }
 
 func (h *SavedState) encode() []byte {

@@ -49,3 +49,29 @@ func TestSlowStopFailsOnce(t *testing.T) {
 		}
 	})
 }
+
+// TestSlowStopSparesNextMemberWithID: the stop has worked, but the driver never says so.
+func TestSlowStopSparesNextMemberWithID(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.members = []MemberLoad{{ID: "a", State: "up"}, {ID: "b", State: "up"}}
+		var stopped atomic.Pointer[string]
+		r.stop = func(ctx context.Context, o driver.Order) error {
+			stopped.Store(&o.Member)
+			r.world.Stop(ctx, o)
+			return driver.ErrUnconfirmed
+		}
+		r.start = func(context.Context, driver.Order) ([]string, error) {
+			r.world.mu.Lock()
+			defer r.world.mu.Unlock()
+			r.members = append(r.members, MemberLoad{ID: *stopped.Load(), State: "draining"}) // the drain goes by the ID
+			return nil, nil
+		}
+		r.run()
+		r.scale(new(1))
+		r.want(r.after(10*time.Second), "1 up, 0 draining")
+		r.scale(new(2))
+		if r.want(r.after(10*time.Minute), "2 up, 0 draining"); len(r.starts()) != 1 {
+			t.Errorf("starts: %+v", r.starts())
+		}
+	})
+}

@@ -123,8 +123,12 @@ func (s *Scaler) drainLostMembersLocked(c *cluster, now time.Time, want int) {
 func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 	for _, st := range slices.Clone(c.saved.Stops) {
 		m, atPeers := c.findMember(st.Member), c.drainingAtPeers[c.key.Domain+"/"+st.Member]
+		st.hasLeft = st.hasLeft || m == nil && st.Order != nil && s.fleetProblem == ""
 		switch {
 		case st.callInProgress:
+		case st.hasLeft && m != nil: // a new member has its ID
+			s.finishStopLocked(c, st)
+			c.input.Ready++
 		case st.Confirmed && m == nil:
 			s.finishStopLocked(c, st)
 		case st.Confirmed && now.Sub(st.OrderedAt) > c.settings.StartupDelay:
