@@ -218,7 +218,8 @@ func (s *Server) figuresOfTenant(ctx context.Context, name string, ofDay bool) *
 	var all meter.Figures
 	var spans []meter.Row
 	domains := usage.Sums{}
-	missing := s.deps.Usage.Rows(ctx, meter.Query{Tenants: []string{name}, Minutes: meter.HistoryMinutes, BySpan: true, Day: ofDay}, func(row *meter.Row) {
+	id := s.deps.Router.Table().Tenants().WhoHas(name).ID // a peer can have given the name to another tenant
+	missing := s.deps.Usage.Rows(ctx, meter.Query{Tenants: []string{name}, ID: id, Minutes: meter.HistoryMinutes, BySpan: true, Day: ofDay}, func(row *meter.Row) {
 		span := meter.Row{First: row.First, Last: row.Last}
 		if ofDay {
 			span.First, span.Last = row.First/60*60, row.First/60*60+59

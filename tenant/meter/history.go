@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"jetway/internal/replica"
+	"jetway/tenant"
 )
 
 const (
@@ -173,9 +174,10 @@ func (m *Meter) chooseByMinute() {
 
 // Query selects figures.
 type Query struct {
-	Tenants []string `json:",omitempty"` // nil: all; "" stands for the requests without a known tenant
-	Match   string   `json:",omitempty"` // only tenants whose name contains this
-	Service string   `json:",omitempty"` // empty: all
+	Tenants []string  `json:",omitempty"` // nil: all; "" stands for the requests without a known tenant
+	ID      tenant.ID `json:",omitempty"` // with one of Tenants: none of another tenant that has its name at this load balancer; 0: any
+	Match   string    `json:",omitempty"` // only tenants whose name contains this
+	Service string    `json:",omitempty"` // empty: all
 	// Minutes is how many whole minutes before the current one count, at most HistoryMinutes. A span
 	// counts if its last minute does. 0: the running totals, since the tenant became active.
 	Minutes int  `json:",omitempty"`
@@ -184,6 +186,8 @@ type Query struct {
 	// WithAmounts says that the one who asks can read them, see WithoutAmounts.
 	WithAmounts bool `json:",omitempty"`
 }
+
+func (q *Query) isOther(who tenant.Who) bool { return q.ID > 0 && who.ID > 0 && who.ID != q.ID }
 
 // Key names a tenant in one domain of one service.
 type Key struct{ Tenant, Service, Domain string }
@@ -201,7 +205,7 @@ func (m *Meter) Report(q Query) []byte {
 	var w scratch
 	minute := m.minute.Load()
 	report := func(e *entry) {
-		if e == nil || !strings.Contains(e.Name, q.Match) || m.isPast(e) {
+		if e == nil || !strings.Contains(e.Name, q.Match) || m.isPast(e) || q.isOther(e.Who) {
 			return
 		}
 		for _, r := range e.rows {
@@ -218,6 +222,9 @@ func (m *Meter) Report(q Query) []byte {
 		})
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(q.Tenants))) {
+		if q.ID > 0 && m.WhoHas != nil && q.isOther(m.WhoHas(name)) {
+			continue
+		}
 		if name == "" {
 			m.eachShard(func(sh *shard) { report(sh.tenants[""]) })
 		} else {
