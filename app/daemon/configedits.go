@@ -36,7 +36,8 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 					isGoneToo := id > 0 && thenList.DeletedAt(id) > 0 && !thenList.HasID(id)
 					return !isGoneToo && thenList.DeletedAt(id) < max(nowList.DeletedAt(id), 1)
 				})
-				return now[name] != then[name] && !isNoted
+				isBack := slices.ContainsFunc(e.Removed, func(id tenant.ID) bool { return id > 0 && thenList.HasID(id) && !nowList.HasID(id) }) // under any name
+				return (now[name] != then[name] || isBack) && !isNoted
 			})
 		}
 	}

@@ -215,16 +215,16 @@ func TestApplyKnowsRemovalWithoutIDs(t *testing.T) {
 // TestApplyKnowsRemovalAtBoth: the other operator was first, and has given the name to a new tenant.
 func TestApplyKnowsRemovalAtBoth(t *testing.T) {
 	removedAt := func(at time.Time) string {
-		file, _ := tenant.ParseCSVFile("name,id\nacme.com,42\nzed,43\n", new(tenant.Columns))
-		file.Delete("acme.com", at)
+		file, _ := tenant.ParseCSVFile("name,id\nold,42\nacme.com,43\n", new(tenant.Columns))
+		file.Delete("old", at)
 		text, _ := file.Text()
 		return text
 	}
 	earlier := removedAt(time.Now().Add(-time.Minute))
-	for next, want := range map[string]int{earlier + "acme.com,44\n": 0, earlier + "acme.com,42\n": 1} {
+	for next, want := range map[string]int{earlier + "old,44\n": 0, earlier + "old,42\n": 1, "name,id\nrenamed,42\nacme.com,43\n": 1} {
 		r := newReloadFixture(t)
 		r.write("tenants.csv", removedAt(time.Now()))
-		order.NoteEdit(filepath.Join(filepath.Dir(r.path), "tenants.csv"), order.Edit{Command: "remove", Tenants: []string{"acme.com"}, Removed: []tenant.ID{42}})
+		order.NoteEdit(filepath.Join(filepath.Dir(r.path), "tenants.csv"), order.Edit{Command: "remove", Tenants: []string{"old"}, Removed: []tenant.ID{42}})
 		if p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: next}); err != nil || len(p.Drops) != want {
 			t.Errorf("%q drops %q, %v", next, p.Drops, err)
 		}
