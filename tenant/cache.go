@@ -24,7 +24,7 @@ type CacheConfig struct {
 	Timeout time.Duration `key:"timeout" default:"250ms" min:"1ms" max:"10s"`
 	// largest number of tenants in the cache
 	Entries int `key:"entries" default:"1000000" min:"1000" max:"100000000"`
-	// largest number of lookups at the same time
+	// largest number of lookups at the same time; it must fit into the listen backlog of an HTTP service, which is 5 for Python's http.server
 	Concurrency int `key:"concurrency" default:"16" min:"1" max:"1000"`
 	// largest number of lookups of new names per second; 0: no limit
 	Rate int `key:"rate" default:"1000" max:"1000000"` // refreshes are not included

@@ -120,6 +120,9 @@ func (f *CSVFile) Set(name string, change func(*Entry)) error {
 	return nil
 }
 
+// IsNew reports whether the file has no tenant, not even a removed one.
+func (f *CSVFile) IsNew() bool { return len(f.rows) == 0 }
+
 // HasRemovedRow reports whether a command has removed a tenant with this name.
 func (f *CSVFile) HasRemovedRow(name string) bool {
 	return slices.ContainsFunc(f.rows, func(r *csvRow) bool { return r.removed && strings.EqualFold(r.Name, name) })

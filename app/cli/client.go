@@ -167,7 +167,7 @@ func (cl *client) setUp(stderr io.Writer) error {
 		}
 	}
 	if fileErr != nil && cl.socket == "" {
-		fmt.Fprintf(stderr, "jetway: cannot read the admin address from %q; trying %s: %s\n", cl.file, address, firstLine(fileErr))
+		fmt.Fprintf(stderr, "jetway: cannot read the admin address from %q; trying %s: %s\nIf the file sets admin.socket, use --admin unix:PATH.\n", cl.file, address, firstLine(fileErr))
 	}
 	return nil
 }

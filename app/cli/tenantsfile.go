@@ -162,7 +162,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		var written time.Time
 		var reusesName bool
 		err = editTenantsFile(t, func(f *tenant.CSVFile) error {
-			ended, err := endKeysWithTenants(c.ErrOrStderr(), t, f, func() (err error) {
+			ended, err := endKeysWithTenants(c.ErrOrStderr(), t, f, c.Name() == "import", func() (err error) {
 				result, err = edit(f, t, args)
 				edited.Tenants, edited.Removed = f.Changed()
 				reusesName = c.Name() == "add" && f.HasRemovedRow(args[0])

@@ -248,6 +248,28 @@ func TestRevokeKeyFromSavedFile(t *testing.T) {
 	}
 }
 
+// TestImportFromYAMLKeepsKeys: the table is the same directory in another form. Later imports add other tenants.
+func TestImportFromYAMLKeepsKeys(t *testing.T) {
+	file := writeConf(t, goodConf+"tenants: {identify: [{api_key: {}}], directory: {file: new.csv}}\n")
+	_, ofAcme := tenant.NewKey()
+	_, ofZed := tenant.NewKey()
+	keys, source := filepath.Join(filepath.Dir(file), config.DefaultKeysFile), filepath.Join(filepath.Dir(file), "old.yaml")
+	os.WriteFile(keys, []byte("tenant,sha256\nacme,"+ofAcme.String()+"\nzed,"+ofZed.String()+"\n"), 0o600)
+	for _, text := range []string{"- {name: acme, id: 1}\n", "- {name: zed, id: 2}\n"} {
+		os.WriteFile(source, []byte(text), 0o600)
+		c := tenantsImport()
+		c.SetArgs([]string{source, "-c", file})
+		c.SetOut(io.Discard)
+		c.SetErr(io.Discard)
+		if err := c.Execute(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if left, _ := os.ReadFile(keys); strings.Contains(string(left), "#removed acme") || !strings.Contains(string(left), "#removed zed") {
+		t.Errorf("%s", left)
+	}
+}
+
 // TestEndOfSuspension: it needs the word, which an empty variable of a script is not.
 func TestEndOfSuspension(t *testing.T) {
 	harness.Thorough(t)

@@ -98,8 +98,12 @@ func editKeysFile(path string, isLocked bool, edit func(*tenant.KeysFile) (chang
 
 // endKeysWithTenants calls edit, and removes the keys of each name that it adds to the tenants or removes from them. So
 // no tenant gets the keys of an earlier one. The caller has locked both files, and writes the tenants file afterwards. It returns their hashes.
-func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, edit func() error) (hashes []string, _ error) {
+// isImport with a file that has never had a tenant ends none: the keys are those of another form of the same directory.
+func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, isImport bool, edit func() error) (hashes []string, _ error) {
 	path, existed := t.KeysFileOrDefault(), map[string]bool{}
+	if isImport && tenants.IsNew() {
+		return nil, edit()
+	}
 	var ended []tenant.Key
 	err := editKeysFile(path, true, func(f *tenant.KeysFile) (bool, error) {
 		for _, k := range f.Keys {

@@ -132,7 +132,7 @@ func deletions() Kind {
 
 func deleteTenant(c *Call, in *struct {
 	aTenant
-	ID int64 `query:"id" max:"9223372036854775807" doc:"its ID, so that a repeat never deletes a later tenant with the name; missing: the one that Jetway knows"`
+	ID int64 `query:"id" max:"9223372036854775807" doc:"its ID, so that a repeat never deletes a later tenant with the name; missing: the one that Jetway knows. Put it in the query, because Node sends the body of a DELETE without its length, so it does not count"`
 }) (*DeletedTenant, error) {
 	if c.hasParam("id") && c.Param(Param{Name: "id"}) == "" {
 		return nil, badField("id", "is empty; to delete whichever tenant has the name, leave it out")

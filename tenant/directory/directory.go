@@ -88,7 +88,7 @@ type SQL struct {
 
 // HTTP is a service that returns tenants by GET.
 type HTTP struct {
-	URL string `key:"url,required" query:"named"` // with `{tenant}` in place of the name; `tenants refresh` does not get past a cache in front of it
+	URL string `key:"url,required" query:"named"` // with `{tenant}` in place of the name; `tenants refresh` does not get past a cache in front of it; keys of the response count in any case, and of several the last one
 	// the same for the own hosts of tenants, with `{host}`; it returns `{"tenant": "acme.com", "target": "TARGET/PATH"}`,
 	// see [own hosts](tenants.md#own-hosts); empty: tenants have no own hosts
 	HostsURL string `key:"hosts_url" query:"named"`
