@@ -400,7 +400,7 @@ func (a *attempt) readFinalHead() fault {
 			if a.head.Upgrades(r.head.Upgrade) {
 				return noFault
 			}
-			return a.invalid("status 101 must answer a request for an upgrade, to the same protocol", a.head.StatusLine)
+			return a.invalid("status 101 must answer a request for an upgrade, to the same protocol, and have Connection: Upgrade", a.head.StatusLine)
 		case a.head.Status == 100 && !a.upload.continueBy.IsZero():
 			a.sendContinue()
 			continue

@@ -150,7 +150,8 @@ type Timeouts struct {
 	// for the whole request, but not for a WebSocket
 	Total time.Duration `key:"total"`
 	// upgraded connection (WebSocket) or gRPC call without data, or of which one side reads nothing; data in the kernel's buffers counts
-	// as sent; once a WebSocket client has ended its stream, at most twice `header`
+	// as sent; once a WebSocket client has ended its stream, at most twice `header`. The access log does not say why a WebSocket has ended; if a
+	// member answers one of HTTP/2 with 2xx, the client gets 502, but log and bill have 2xx
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
 	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade.
 	// A stop closes idle connections at once, so take Jetway out of a load balancer in front first. In an upgrade they stay for this time, and a request

@@ -13,7 +13,8 @@ import (
 type JWT struct {
 	// exactly the `iss` of the tokens; Jetway finds its keys by OpenID discovery; with `{tenant}`, each tenant has its own. Each request to it has 3 s and follows no redirect, and
 	// 16 run at once for all issuers, so many silent ones delay the others. A 404 counts as an outage. A new `jwks_uri` can take 5 minutes, and a new key under an
-	// old name a second. A token waits 5 s for all this. While discovery fails, the keys are not renewed. Keys with only `x5c` are ignored
+	// old name a second. A token waits 5 s for all this. While discovery fails, the keys are not renewed. Keys with only `x5c` are ignored, and so
+	// are those whose field `issuer` names another one of the same host
 	Issuer string `key:"issuer,required"`
 	// one text or a list; the `aud` of a token must have one of them
 	Audiences []string `key:"audience,optional" is:"texts" missing:"require must name a value"`

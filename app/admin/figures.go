@@ -238,7 +238,7 @@ func (s *Server) figuresOfTenant(ctx context.Context, name string, ofDay bool) *
 	slices.SortFunc(h.Domains, func(a, b DomainFigures) int {
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Domain, b.Domain))
 	})
-	paths := s.deps.Usage.Paths(ctx, name, ofDay)
+	paths := s.deps.Usage.Paths(ctx, name, id, ofDay)
 	for _, p := range paths.List[:min(len(paths.List), pathsShown)] {
 		h.Paths = append(h.Paths, PathCost{p.Service, p.Text, uint64(p.Requests + 0.5), float64(p.Micros) / 1e6, float64(p.Micros) / float64(max(paths.Micros, 1))})
 	}

@@ -66,11 +66,11 @@ type PendingStop struct {
 	Lost          bool          `json:"lost,omitempty"`        // it was unavailable, so it is not used again
 	HasDrainOrder bool          `json:"drain_order,omitempty"` // its drain is in the store, so it outlives this process. Release 0.3.0 does not say this
 	Tries         int           `json:"tries,omitempty"`
+	HasLeft       bool          `json:"left,omitempty"` // its member has, after the order
 
 	retryAt        time.Time
 	callInProgress bool
-	hasLeft        bool // its member has, after the order
-	failures       int  // the tries that the driver has refused
+	failures       int // the tries that the driver has refused
 }
 
 func (h *SavedState) encode() []byte {

@@ -123,10 +123,13 @@ func (s *Scaler) drainLostMembersLocked(c *cluster, now time.Time, want int) {
 func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 	for _, st := range slices.Clone(c.saved.Stops) {
 		m, atPeers := c.findMember(st.Member), c.drainingAtPeers[c.key.Domain+"/"+st.Member]
-		st.hasLeft = st.hasLeft || m == nil && st.Order != nil && s.fleetProblem == ""
+		if !st.HasLeft && !st.Confirmed && m == nil && st.Member != "" && st.Order != nil && s.fleetProblem == "" {
+			st.HasLeft = true
+			s.publishStateLocked()
+		}
 		switch {
 		case st.callInProgress:
-		case st.hasLeft && m != nil: // a new member has its ID
+		case st.HasLeft && m != nil: // a new member has its ID
 			s.finishStopLocked(c, st)
 			c.input.Ready++
 		case st.Confirmed && m == nil:

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"jetway/app/config"
+	"jetway/app/order"
 	"jetway/tenant"
 	"jetway/test/harness"
 )
@@ -199,6 +200,11 @@ func TestAddAfterRemovalWithEditor(t *testing.T) {
 	conf = strings.Replace(conf, "tenants.csv", "renamed.csv", 1)
 	os.WriteFile(file, []byte(conf), 0o600)
 	f(file, "44")
+
+	cfg.Tenants.Directory.TenantsFile = "earlier.yaml"
+	list, _ = tenant.NewList([]tenant.Entry{{Name: "gone", ID: 44}}, nil)
+	cfg.SaveUsedIDs(list)
+	f(file, "45")
 }
 
 // TestHostsWithLastDots: the commands read a host as the directory does.
@@ -253,9 +259,11 @@ func TestImportFromYAMLKeepsKeys(t *testing.T) {
 	file := writeConf(t, goodConf+"tenants: {identify: [{api_key: {}}], directory: {file: new.csv}}\n")
 	_, ofAcme := tenant.NewKey()
 	_, ofZed := tenant.NewKey()
+	_, ofBolt := tenant.NewKey()
 	keys, source := filepath.Join(filepath.Dir(file), config.DefaultKeysFile), filepath.Join(filepath.Dir(file), "old.yaml")
-	os.WriteFile(keys, []byte("tenant,sha256\nacme,"+ofAcme.String()+"\nzed,"+ofZed.String()+"\n"), 0o600)
-	for _, text := range []string{"- {name: acme, id: 1}\n", "- {name: zed, id: 2}\n"} {
+	os.WriteFile(keys, []byte("tenant,sha256\nacme,"+ofAcme.String()+"\nzed,"+ofZed.String()+"\nbolt,"+ofBolt.String()+"\n"), 0o600)
+	order.NoteEdit(keys, order.Edit{Key: ofBolt.String(), Owner: "bolt", Who: tenant.Who{ID: 3}})
+	for _, text := range []string{"- {name: acme, id: 1}\n- {name: bolt, id: 7}\n", "- {name: zed, id: 2}\n"} {
 		os.WriteFile(source, []byte(text), 0o600)
 		c := tenantsImport()
 		c.SetArgs([]string{source, "-c", file})
@@ -265,7 +273,7 @@ func TestImportFromYAMLKeepsKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if left, _ := os.ReadFile(keys); strings.Contains(string(left), "#removed acme") || !strings.Contains(string(left), "#removed zed") {
+	if left, _ := os.ReadFile(keys); strings.Contains(string(left), "#removed acme") || strings.Count(string(left), "#removed") != 2 {
 		t.Errorf("%s", left)
 	}
 }

@@ -21,9 +21,10 @@ Tenants keep that for which a table has no column, such as their plan or hosts.
 In YAML, the same holds for a key that no tenant has.
 
 To change from YAML to a table, import the whole file into an empty one. Only then
-new names keep the API keys that they have. Without IDs, write the header "name"
-first. Tenants without IDs lose their sessions when the store gives them one, and
-their earlier usage gets that ID only after their next request.
+new names keep their API keys, unless a command here made them for another ID.
+Without IDs, write the header "name" first. Tenants without IDs lose their sessions
+when the store gives them one, and their earlier usage gets that ID only after
+their next request.
 
 The store also takes the columns that "jetway tenants export" writes, and the keys
 of api-keys.csv in the same folder, unless that belongs to other tenants.

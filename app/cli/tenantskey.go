@@ -98,11 +98,26 @@ func editKeysFile(path string, isLocked bool, edit func(*tenant.KeysFile) (chang
 
 // endKeysWithTenants calls edit, and removes the keys of each name that it adds to the tenants or removes from them. So
 // no tenant gets the keys of an earlier one. The caller has locked both files, and writes the tenants file afterwards. It returns their hashes.
-// isImport with a file that has never had a tenant ends none: the keys are those of another form of the same directory.
+// isImport with a file that has never had a tenant keeps them, unless they were made for another ID: it is the same directory in another form.
 func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, isImport bool, edit func() error) (hashes []string, _ error) {
 	path, existed := t.KeysFileOrDefault(), map[string]bool{}
-	if isImport && tenants.IsNew() {
-		return nil, edit()
+	isConversion, madeFor, kept := isImport && tenants.IsNew(), map[string]tenant.ID{}, 0
+	if isConversion {
+		edits, err := order.ReadEdits(path)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range edits.List() {
+			madeFor[e.Key] = e.Who.ID
+		}
+	}
+	ends := func(k tenant.Key) bool {
+		now := tenants.Get(k.Tenant)
+		if id := madeFor[k.Hash.String()]; isConversion && now.Name != "" && (id <= 0 || id == now.ID) {
+			kept++
+			return false
+		}
+		return existed[k.Tenant] != (now.Name != "")
 	}
 	var ended []tenant.Key
 	err := editKeysFile(path, true, func(f *tenant.KeysFile) (bool, error) {
@@ -112,7 +127,7 @@ func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile,
 		if err := edit(); err != nil {
 			return false, err
 		}
-		if ended = f.RemoveFunc(func(k tenant.Key) bool { return existed[k.Tenant] != (tenants.Get(k.Tenant).Name != "") }); ended != nil {
+		if ended = f.RemoveFunc(ends); ended != nil {
 			if _, err := tenants.Text(); err != nil {
 				ended = nil // the caller reports it, and both files stay
 			}
@@ -121,6 +136,9 @@ func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile,
 	})
 	if err != nil {
 		return nil, err
+	}
+	if kept > 0 {
+		fmt.Fprintf(w, "%d keys in %s count for the imported tenants with their names; revoke those of other customers (warning)\n", kept, path)
 	}
 	for _, k := range ended {
 		whose := k.Tenant

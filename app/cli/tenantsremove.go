@@ -24,7 +24,8 @@ this name, such as a plan or a password.
 In a CSV file its line stays as a comment, so that no other tenant gets its ID.
 If Jetway does not run, it deletes the rest at its start, unless older files have
 brought the tenant and its keys back by then. From a YAML file, a database or a
-service, remove the tenant first; then Jetway must run.
+service, remove the tenant first; then Jetway must run. The name counts as this
+machine's file has it, even if a peer has a newer one; so it does for states and bills.
 
 With a database or service, do this before another tenant gets the name. Later
 it is refused. Scripts should give --id: by the name alone, Jetway deletes the

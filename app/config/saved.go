@@ -98,7 +98,7 @@ func (c *Config) UsedIDs() (tenant.UsedIDs, error) {
 
 // SaveUsedIDs adds the IDs of the tenants file, whose list can be nil, to those in the folder for state.
 func (c *Config) SaveUsedIDs(list *tenant.List) error {
-	if list == nil || !IsTable(c.Tenants.Directory.TenantsFile) {
+	if list == nil {
 		return nil
 	}
 	used, _ := c.UsedIDs() // a file that stays unreadable must not keep new IDs from being saved

@@ -30,14 +30,14 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 			note(err)
 			then, thenList, err := entriesOf(with, path)
 			note(err)
-			drops = edits.Dropped(func(e order.Edit, name string) bool {
+			drops = edits.Dropped(func(e order.Edit, name string, isLast bool) bool {
 				// If the new file is from after a removal, its line with that name is of another tenant.
 				isNoted := nowList != nil && thenList != nil && len(e.Removed) == len(e.Tenants) && !slices.ContainsFunc(e.Removed, func(id tenant.ID) bool {
 					isGoneToo := id > 0 && thenList.DeletedAt(id) > 0 && !thenList.HasID(id)
 					return !isGoneToo && thenList.DeletedAt(id) < max(nowList.DeletedAt(id), 1)
 				})
 				isBack := slices.ContainsFunc(e.Removed, func(id tenant.ID) bool { return id > 0 && thenList.HasID(id) && !nowList.HasID(id) }) // under any name
-				return (now[name] != then[name] || isBack) && !isNoted
+				return (isLast && now[name] != then[name] || isBack) && !isNoted
 			})
 		}
 	}
@@ -60,8 +60,8 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 		now, err := os.ReadFile(dir.KeysFile) // without it, there is nothing to lose
 		note(err)
 		rows := strings.Join(slices.DeleteFunc(strings.Split(string(now), "\n"), func(line string) bool { return strings.HasPrefix(line, "#") }), "\n")
-		drops = append(drops, edits.Dropped(func(_ order.Edit, hash string) bool {
-			return strings.Contains(rows, hash) && !strings.Contains(strings.ToLower(o.KeysText), hash)
+		drops = append(drops, edits.Dropped(func(_ order.Edit, hash string, isLast bool) bool {
+			return isLast && strings.Contains(rows, hash) && !strings.Contains(strings.ToLower(o.KeysText), hash)
 		})...)
 	}
 	return drops, failure

@@ -231,6 +231,20 @@ func TestApplyKnowsRemovalAtBoth(t *testing.T) {
 	}
 }
 
+func TestApplyKnowsRemovalOfReusedName(t *testing.T) {
+	file, _ := tenant.ParseCSVFile("name,id\nold,42\nacme.com,43\n", new(tenant.Columns))
+	file.Delete("old", time.Now())
+	text, _ := file.Text()
+	r := newReloadFixture(t)
+	r.write("tenants.csv", text+"old,44\n")
+	for _, e := range []order.Edit{{Command: "remove", Tenants: []string{"old"}, Removed: []tenant.ID{42}}, {Command: "add", Tenants: []string{"old"}}} {
+		order.NoteEdit(filepath.Join(filepath.Dir(r.path), "tenants.csv"), e)
+	}
+	if p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: "name,id\nrenamed,42\nacme.com,43\nold,44\n"}); err != nil || len(p.Drops) != 1 {
+		t.Errorf("drops %q, %v", p.Drops, err)
+	}
+}
+
 func TestApplyOfOtherKeysFileNamesDrops(t *testing.T) {
 	r, hash := newReloadFixture(t), strings.Repeat("ab", 32)
 	conf := func(keys string) string {

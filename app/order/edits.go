@@ -78,8 +78,8 @@ func (e Edits) List() (list []Edit) {
 const droppedMax = 20
 
 // Dropped describes the edits whose result is in the current file, and would be lost with the next one. differs says this for a
-// tenant's name or for the hash of a key, which an edit has changed.
-func (e Edits) Dropped(differs func(edit Edit, nameOrHash string) bool) (list []string) {
+// tenant's name or for the hash of a key, which an edit has changed. isLast is false if a later edit has changed that too.
+func (e Edits) Dropped(differs func(edit Edit, nameOrHash string, isLast bool) bool) (list []string) {
 	last := map[string]int{}
 	edits := e.List()
 	for i, edit := range edits {
@@ -89,7 +89,7 @@ func (e Edits) Dropped(differs func(edit Edit, nameOrHash string) bool) (list []
 	}
 	for i, edit := range edits {
 		for _, name := range append(edit.Tenants, edit.Key) {
-			if name != "" && last[name] == i && differs(edit, name) {
+			if name != "" && differs(edit, name, last[name] == i) {
 				list = append(list, edit.Command)
 				break
 			}

@@ -150,6 +150,18 @@ func tokenOf(r store.Record) Token {
 		who: tenant.Who{ID: tenant.ID(id), Since: since}, issuer: words[5], made: r.Number}
 }
 
+// checkToken refuses the token of a peer whose tenants file has another tenant under the name. With a cache, that peer has asked the source.
+func (e *Env) checkToken(r store.Record) error {
+	t := tokenOf(r)
+	if !r.IsOn() || t.who.ID <= 0 || t.issuer != e.issuerOfSite() || e.Directory.IsCached() {
+		return nil
+	}
+	if id := e.Router.Table().Tenants().WhoHas(t.Tenant).ID; id > 0 && id != t.who.ID {
+		return fmt.Errorf("tenant %s has the ID %d, not %d; give all load balancers the same tenants file first", t.Tenant, id, t.who.ID)
+	}
+	return nil
+}
+
 // FindToken returns the token with a hash, unless it is revoked. Its duration reveals nothing about secrets.
 func (e *Env) FindToken(hash [sha256.Size]byte) (_ Token, ok bool) {
 	if r := e.Table(Tokens).GetBytes(hash[:]); e.tokenCounts(r) {
@@ -195,8 +207,8 @@ func tokens() Kind {
 	var mu sync.Mutex // guards keysOf
 	keysOf := map[tenant.ID][]string{}
 	return Kind{
-		Records: func(*Env) store.Kind {
-			return store.Kind{Name: Tokens, KeepsOut: func(_, next store.Record) bool { return next.Ended }, Alias: func(r store.Record) string {
+		Records: func(e *Env) store.Kind {
+			return store.Kind{Name: Tokens, Check: e.checkToken, KeepsOut: func(_, next store.Record) bool { return next.Ended }, Alias: func(r store.Record) string {
 				name, _, _ := strings.Cut(r.Value, " ")
 				return name
 			}, Changed: func(_, r store.Record, _ store.Origin) {

@@ -97,7 +97,7 @@ func TestPathsSurviveUpgrades(t *testing.T) {
 		count(old)
 		count(next)
 		old.stop()
-		if paths := next.Paths(t.Context(), "t", false); paths.Micros != 3000 || len(paths.List) != 1 || paths.List[0].Requests != 3 {
+		if paths := next.Paths(t.Context(), "t", 0, false); paths.Micros != 3000 || len(paths.List) != 1 || paths.List[0].Requests != 3 {
 			t.Errorf("%+v", paths)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"jetway/app/standby"
+	"jetway/tenant"
 	"jetway/tenant/meter"
 )
 
@@ -122,12 +123,19 @@ func (k *Keeper) answerFigures(_ context.Context, question []byte) ([]byte, erro
 	return report, nil
 }
 
-func answerPaths(of func(name string) meter.Paths) standby.Handler {
-	return func(_ context.Context, name []byte) ([]byte, error) { return json.Marshal(of(string(name))) }
+// answerPaths has none if another tenant has the name here than in the label that is asked for.
+func (k *Keeper) answerPaths(of func(name string) meter.Paths) standby.Handler {
+	return func(_ context.Context, label []byte) ([]byte, error) {
+		name, who := meter.SplitLabel(string(label))
+		if k.Meter.HasOther(name, who.ID) {
+			return json.Marshal(meter.Paths{})
+		}
+		return json.Marshal(of(name))
+	}
 }
 
 // Paths returns the costliest paths of a tenant in the last hour or day, on all load balancers that answer.
-func (k *Keeper) Paths(ctx context.Context, name string, ofDay bool) meter.Paths {
+func (k *Keeper) Paths(ctx context.Context, name string, id tenant.ID, ofDay bool) meter.Paths {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	question, own := askPaths, k.Meter.Paths
@@ -135,7 +143,7 @@ func (k *Keeper) Paths(ctx context.Context, name string, ofDay bool) meter.Paths
 		question, own = askPathsOfDay, k.Meter.PathsOfDay
 	}
 	all := own(name)
-	for _, a := range k.ask(ctx, question, []byte(name)) {
+	for _, a := range k.ask(ctx, question, []byte(meter.Label(name, tenant.Who{ID: id}))) {
 		var more meter.Paths
 		if a.Err == nil && json.Unmarshal(a.Body, &more) == nil {
 			all.Add(more)

@@ -294,7 +294,7 @@ func (r Round) Unsaved() Round {
 			next.Answers = append(next.Answers, a)
 			continue
 		}
-		a.Problem = "it cannot save the order: " + a.Unsaved
+		a.Problem = "it cannot save the order, so its restart would forget it: " + a.Unsaved
 		next.Silent = append(next.Silent, a)
 	}
 	return next

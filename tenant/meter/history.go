@@ -222,7 +222,7 @@ func (m *Meter) Report(q Query) []byte {
 		})
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(q.Tenants))) {
-		if q.ID > 0 && m.WhoHas != nil && q.isOther(m.WhoHas(name)) {
+		if m.HasOther(name, q.ID) {
 			continue
 		}
 		if name == "" {

@@ -64,6 +64,15 @@ func (m *Meter) labelOfToday(name string) (label string, isKnown bool) {
 	return Label(name, who), who.ID != 0
 }
 
+// HasOther reports whether a name is known to be that of another tenant here, or of one without an ID. id 0 stands for any.
+func (m *Meter) HasOther(name string, id tenant.ID) bool {
+	if id <= 0 || m.WhoHas == nil {
+		return false
+	}
+	here := m.WhoHas(name).ID
+	return here != 0 && here != id
+}
+
 // eachWithName calls f with the entries that can have the figures of a name, with their lock held.
 func (m *Meter) eachWithName(name string, f func(*entry)) {
 	label, isKnown := m.labelOfToday(name)

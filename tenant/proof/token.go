@@ -387,6 +387,9 @@ func (s *signature) refusal(signer *key, set *keySet, err error, q *Request) err
 	if signer != nil || err != nil {
 		return err
 	}
+	if q.Notes != nil && slices.ContainsFunc(set.current(), func(k *key) bool { return s.fits(k) && k.jwk.Issuer.excludes(s.issuer) }) {
+		q.note("signature: a key with this name does not count, because its field issuer names another one")
+	}
 	q.note("signature: none of the %d keys has made it; the token names the key %.100q", len(set.current()), s.kid)
 	return errSignature
 }

@@ -36,7 +36,7 @@ func TestInvalidResponse(t *testing.T) {
 	f("/report", "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nX Report: 7\x01\r\n\r\n", "a header must be NAME: VALUE", `X Report: 7\\x01`)
 	f("/chunks", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\nxyz\r\n", "a chunk must begin with its size in hexadecimal", "xyz")
 	f("/upgrade", "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\r\n",
-		"status 101 must answer a request for an upgrade, to the same protocol", "101 Switching Protocols")
+		"status 101 must answer a request for an upgrade, to the same protocol, and have Connection: Upgrade", "101 Switching Protocols")
 	for range 10 {
 		s.ask(t, "GET /again HTTP/1.1\r\nHost: "+host+"\r\n\r\n")
 	}

@@ -167,3 +167,18 @@ func TestRenameDuringCutover(t *testing.T) {
 		t.Error(out)
 	}
 }
+
+// TestPeerWithOlderNames: it makes no token for the former tenant of a name, and the figures of both stay apart.
+func TestPeerWithOlderNames(t *testing.T) {
+	harness.Thorough(t)
+	_, a, b := startPair(t)
+	a.edit(t, "tenants.csv", "bolt,20,small\n", "volt,20,small\nbolt,21\n")
+	if out, err := b.command(t, "tokens", "create", "own", "--tenant", "bolt"); err == nil || !strings.Contains(out, "has the ID 21, not 20") {
+		t.Errorf("%v %s", err, out)
+	}
+	b.request("GET", "bolt.app.test", "/secret", "")
+	harness.Eventually(t, "the path is counted", func() bool { return strings.Contains(b.must(t, "tenants show bolt"), "/secret") })
+	if out := a.must(t, "tenants show bolt"); strings.Contains(out, "/secret") || strings.Contains(out, "1 request") {
+		t.Error(out)
+	}
+}
