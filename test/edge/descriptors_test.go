@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"os"
@@ -17,7 +18,7 @@ import (
 )
 
 // runWith starts Jetway with another program, such as prlimit, that runs its
-// remaining arguments. It has its own working directory.
+// remaining arguments. It has its own working directory and state.
 func runWith(t testing.TB, s *site, program ...string) (p *harness.Process, admin func(path string) (string, time.Duration)) {
 	t.Helper()
 	dir := t.TempDir()
@@ -25,8 +26,8 @@ func runWith(t testing.TB, s *site, program ...string) (p *harness.Process, admi
 	if err := os.WriteFile(conf, []byte(s.String()), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	args := append(program[1:], harness.Binary(t), "run", "-c", conf)
-	p = harness.StartTool(t, harness.RequireTool(t, program[0]), args...)
+	own := []string{"STATE_DIRECTORY=" + filepath.Join(dir, "state"), harness.RequireTool(t, program[0])}
+	p = harness.StartTool(t, harness.RequireTool(t, "env"), slices.Concat(own, program[1:], []string{harness.Binary(t), "run", "-c", conf})...)
 	p.AwaitTCP(harness.Loopback(s.admin))
 	return p, func(path string) (string, time.Duration) { return adminGet(harness.Loopback(s.admin), path) }
 }
@@ -164,28 +165,19 @@ func TestDescriptorsOfIdleMembers(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	const domains, clients = 4, 60 // together more than there are descriptors
-	release := make(chan struct{})
-	var together sync.Mutex // guards release
-	script := func(c *harness.MemberConn, r *harness.Request) {
-		together.Lock()
-		wait := release
-		together.Unlock()
-		<-wait
-		harness.Echo(c, r)
-	}
 	s := newSite(t, harness.StartMember(t, "m", nil))
 	var members []*harness.TestMember
+	var releases []context.CancelFunc
 	for i := range domains {
-		m := harness.StartMember(t, fmt.Sprint("m", i), script)
-		members = append(members, m)
+		held, release := context.WithCancel(t.Context())
+		m := harness.StartMember(t, fmt.Sprint("m", i), func(c *harness.MemberConn, r *harness.Request) {
+			<-held.Done()
+			harness.Echo(c, r)
+		})
+		members, releases = append(members, m), append(releases, release)
 		s.static += fmt.Sprintf("    - {id: m%d, domain: d%d, host: 127.0.0.1, http: %d}\n", i, i, m.Port)
 		s.services += fmt.Sprintf("  s%d:\n    hosts: [d%d.test]\n    domains: {d%d: {}}\n", i, i, i)
 	}
-	t.Cleanup(func() { // also after a failure: the members wait for their requests
-		together.Lock()
-		defer together.Unlock()
-		close(release)
-	})
 	p, admin := runWith(t, s, "prlimit", "--nofile=300:300")
 	var conns []*harness.Client
 	for range clients {
@@ -206,10 +198,7 @@ func TestDescriptorsOfIdleMembers(t *testing.T) {
 		harness.Eventually(t, "every request is at the member or refused", func() bool {
 			return len(members[i].Requests())+int(failed.Load()) == clients
 		})
-		together.Lock()
-		close(release)
-		release = make(chan struct{})
-		together.Unlock()
+		releases[i]()
 		wg.Wait()
 		if n := failed.Load(); n > 0 {
 			t.Errorf("domain %d: %d of %d requests failed with %d descriptors open, such as %v", i, n, clients, p.Descriptors(), why.Load())
