@@ -36,11 +36,12 @@ type Membership struct {
 
 	pods atomic.Pointer[knownPods]
 
-	router     *balancer.Router
-	log        zerolog.Logger
-	names      *hostNames
-	newSources chan struct{} // capacity 1: Configure has replaced the sources
-	inherited  map[string]MemberList
+	router       *balancer.Router
+	log          zerolog.Logger
+	names        *hostNames
+	newSources   chan struct{} // capacity 1: Configure has replaced the sources
+	listsChanged chan struct{} // capacity 1
+	inherited    map[string]MemberList
 
 	static *sourceState // the first one of sources
 
@@ -75,7 +76,7 @@ type sourceState struct {
 // NewMembership returns a Membership without members.
 func NewMembership(router *balancer.Router, dns DNSConfig, log zerolog.Logger) *Membership {
 	static := &sourceState{name: balancer.SourceStatic}
-	return &Membership{router: router, log: log, names: newHostNames(dns, log), newSources: make(chan struct{}, 1), static: static, sources: []*sourceState{static}}
+	return &Membership{router: router, log: log, names: newHostNames(dns, log), newSources: make(chan struct{}, 1), listsChanged: make(chan struct{}, 1), static: static, sources: []*sourceState{static}}
 }
 
 // SetStatic replaces the members that the configuration lists. The router has
@@ -260,6 +261,7 @@ func (m *Membership) updateLocked() {
 	if len(changes) == 0 {
 		return
 	}
+	loop.Signal(m.listsChanged)
 	m.members = next
 	m.router.SetMembers(next)
 	m.logChangesLocked(changes)

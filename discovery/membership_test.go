@@ -194,6 +194,9 @@ func TestMembershipRestarts(t *testing.T) {
 			if have := strings.Join(all, " "); have != want {
 				t.Errorf("members %q, want %q", have, want)
 			}
+			if want != "" && len(m.savedLists()["exec a"].Members) == 0 {
+				t.Error("a crash now would lose the list")
+			}
 			stop()
 			<-ended
 		}

@@ -16,8 +16,9 @@ const (
 	listsFile         = "members.json"
 	listsFileSizeMax  = 64 << 20
 	listsSaveInterval = 10 * time.Second
-	savedListTTL      = 24 * time.Hour  // after this time the addresses can belong to other hosts
-	savedListDelay    = 2 * time.Second // how long a source may need for its first list before the saved one is used
+	listsSaveDelay    = 200 * time.Millisecond // after a change
+	savedListTTL      = 24 * time.Hour         // after this time the addresses can belong to other hosts
+	savedListDelay    = 2 * time.Second        // how long a source may need for its first list before the saved one is used
 )
 
 // savedList is the last list of a source. A load balancer that starts while the source
@@ -27,13 +28,18 @@ type savedList struct {
 	Members []balancer.Member `json:"Members"`
 }
 
-// saveLists saves the lists of the sources at intervals, and when ctx ends. Gossip and
+// saveLists saves the lists of the sources after a change, at intervals, and when ctx ends. Gossip and
 // static members do not need this.
 func (m *Membership) saveLists(ctx context.Context) {
 	lists := m.savedLists()
 	saved, problem := "", ""
 	for running := m.StateDir != ""; running; {
-		running = loop.Pause(ctx, listsSaveInterval)
+		select {
+		case <-m.listsChanged:
+		case <-time.After(listsSaveInterval - listsSaveDelay):
+		case <-ctx.Done():
+		}
+		running = loop.Pause(ctx, listsSaveDelay)
 		before := lists
 		lists = map[string]savedList{}
 		m.mu.Lock()
