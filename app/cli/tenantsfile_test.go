@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"jetway/app/config"
-	"jetway/app/order"
 	"jetway/tenant"
 	"jetway/test/harness"
 )
@@ -256,26 +255,30 @@ func TestRevokeKeyFromSavedFile(t *testing.T) {
 
 // TestImportFromYAMLKeepsKeys: the table is the same directory in another form. Later imports add other tenants.
 func TestImportFromYAMLKeepsKeys(t *testing.T) {
-	file := writeConf(t, goodConf+"tenants: {identify: [{api_key: {}}], directory: {file: new.csv}}\n")
+	file := writeConf(t, strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1)+
+		"tenants: {identify: [{api_key: {}}], directory: {file: new.csv}}\n")
 	_, ofAcme := tenant.NewKey()
 	_, ofZed := tenant.NewKey()
-	_, ofBolt := tenant.NewKey()
-	keys, source := filepath.Join(filepath.Dir(file), config.DefaultKeysFile), filepath.Join(filepath.Dir(file), "old.yaml")
-	os.WriteFile(keys, []byte("tenant,sha256\nacme,"+ofAcme.String()+"\nzed,"+ofZed.String()+"\nbolt,"+ofBolt.String()+"\n"), 0o600)
-	order.NoteEdit(keys, order.Edit{Key: ofBolt.String(), Owner: "bolt", Who: tenant.Who{ID: 3}})
-	for _, text := range []string{"- {name: acme, id: 1}\n- {name: bolt, id: 7}\n", "- {name: zed, id: 2}\n"} {
-		os.WriteFile(source, []byte(text), 0o600)
-		c := tenantsImport()
-		c.SetArgs([]string{source, "-c", file})
-		c.SetOut(io.Discard)
-		c.SetErr(io.Discard)
-		if err := c.Execute(); err != nil {
-			t.Fatal(err)
+	dir := filepath.Dir(file)
+	keys, source := filepath.Join(dir, config.DefaultKeysFile), filepath.Join(dir, "old.yaml")
+	os.WriteFile(keys, []byte("tenant,sha256\nacme,"+ofAcme.String()+"\nzed,"+ofZed.String()+"\n"), 0o600)
+	cfg, err := config.Outline(file)
+	earlier, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1}}, nil)
+	if err := errors.Join(err, os.MkdirAll(cfg.StateDir, 0o700), cfg.SaveUsedIDs(earlier)); err != nil {
+		t.Fatal(err)
+	}
+	f := func(entry string, code, removed int) {
+		t.Helper()
+		var said bytes.Buffer
+		os.WriteFile(source, []byte("- "+entry+"\n"), 0o600)
+		got := execute([]string{"tenants", "import", source, "-c", file}, io.Discard, &said)
+		if left, _ := os.ReadFile(keys); got != code || strings.Count(string(left), "#removed") != removed {
+			t.Errorf("%s: exit code %d, %s%s", entry, got, &said, left)
 		}
 	}
-	if left, _ := os.ReadFile(keys); strings.Contains(string(left), "#removed acme") || strings.Count(string(left), "#removed") != 2 {
-		t.Errorf("%s", left)
-	}
+	f("{name: acme, id: 7}", 1, 0)
+	f("{name: acme, id: 1}", 0, 0)
+	f("{name: zed, id: 2}", 0, 1)
 }
 
 // TestEndOfSuspension: it needs the word, which an empty variable of a script is not.

@@ -93,7 +93,7 @@ func askForID(c *cobra.Command, name string, highest, wanted tenant.ID) (tenant.
 // checkImportedIDs refuses IDs that are new to a file, if another load balancer has given them to other tenants.
 func checkImportedIDs(c *cobra.Command, f *tenant.CSVFile, more []tenant.Entry) error {
 	file, _ := c.Flags().GetString("config")
-	cfg, _ := config.Load(file) // the caller has reported what it needs
+	cfg, _ := config.Outline(file) // the caller has reported what it needs
 	if cfg == nil || cfg.StateDir == "" {
 		return nil
 	}

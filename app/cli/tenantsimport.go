@@ -21,7 +21,7 @@ Tenants keep that for which a table has no column, such as their plan or hosts.
 In YAML, the same holds for a key that no tenant has.
 
 To change from YAML to a table, import the whole file into an empty one. Only then
-new names keep their API keys, unless a command here made them for another ID.
+new names keep their API keys; it is refused if Jetway knows them with other IDs.
 Without IDs, write the header "name" first. Tenants without IDs lose their sessions
 when the store gives them one, and their earlier usage gets that ID only after
 their next request.

@@ -98,27 +98,10 @@ func editKeysFile(path string, isLocked bool, edit func(*tenant.KeysFile) (chang
 
 // endKeysWithTenants calls edit, and removes the keys of each name that it adds to the tenants or removes from them. So
 // no tenant gets the keys of an earlier one. The caller has locked both files, and writes the tenants file afterwards. It returns their hashes.
-// isImport with a file that has never had a tenant keeps them, unless they were made for another ID: it is the same directory in another form.
+// isImport with a file that has never had a tenant keeps them, because it is the same directory in another form.
 func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, isImport bool, edit func() error) (hashes []string, _ error) {
 	path, existed := t.KeysFileOrDefault(), map[string]bool{}
-	isConversion, madeFor, kept := isImport && tenants.IsNew(), map[string]tenant.ID{}, 0
-	if isConversion {
-		edits, err := order.ReadEdits(path)
-		if err != nil {
-			return nil, err
-		}
-		for _, e := range edits.List() {
-			madeFor[e.Key] = e.Who.ID
-		}
-	}
-	ends := func(k tenant.Key) bool {
-		now := tenants.Get(k.Tenant)
-		if id := madeFor[k.Hash.String()]; isConversion && now.Name != "" && (id <= 0 || id == now.ID) {
-			kept++
-			return false
-		}
-		return existed[k.Tenant] != (now.Name != "")
-	}
+	isConversion, kept := isImport && tenants.IsNew(), 0
 	var ended []tenant.Key
 	err := editKeysFile(path, true, func(f *tenant.KeysFile) (bool, error) {
 		for _, k := range f.Keys {
@@ -127,7 +110,12 @@ func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile,
 		if err := edit(); err != nil {
 			return false, err
 		}
-		if ended = f.RemoveFunc(ends); ended != nil {
+		if isConversion {
+			var err error
+			kept, err = countKeptKeys(f.Keys, tenants)
+			return false, err
+		}
+		if ended = f.RemoveFunc(func(k tenant.Key) bool { return existed[k.Tenant] != (tenants.Get(k.Tenant).Name != "") }); ended != nil {
 			if _, err := tenants.Text(); err != nil {
 				ended = nil // the caller reports it, and both files stay
 			}
@@ -149,6 +137,25 @@ func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile,
 		fmt.Fprintf(w, "key %.*s of %s is removed from %s\n", keyIDLength, k.Hash, whose, path)
 	}
 	return hashes, nil
+}
+
+// countKeptKeys counts the keys of the tenants in a new file. It refuses one for which Jetway has known only other IDs.
+func countKeptKeys(keys []tenant.Key, tenants *tenant.CSVFile) (kept int, err error) {
+	earlier := map[string]tenant.ID{}
+	for id, name := range tenants.Used {
+		earlier[name] = max(earlier[name], id)
+	}
+	for _, k := range keys {
+		e := tenants.Get(k.Tenant)
+		if id := earlier[k.Tenant]; e.ID > 0 && id > 0 && tenants.Used[e.ID] != k.Tenant {
+			return 0, fmt.Errorf("tenant %s had the ID %d, and its API keys would count for the ID %d; revoke them first; nothing is imported", k.Tenant, id, e.ID)
+		}
+		if e.Name != "" {
+			kept++
+		}
+	}
+	_, err = tenants.Text()
+	return kept, err
 }
 
 func tenantsKeyAdd() *cobra.Command {
