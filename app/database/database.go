@@ -24,7 +24,8 @@ import (
 
 // Config is the section store of loadbalancer.conf.
 type Config struct {
-	// a connection string as for psql, such as `postgres://jetway@db/jetway`; Jetway never shows it
+	// a connection string as for psql, such as `postgres://jetway@db/jetway`; Jetway never shows it. Give PgBouncer transaction mode: in session
+	// mode, its PAUSE waits for Jetway, and with a full pool a stop can end with exit code 1
 	DSN string `key:"dsn" is:"secret"`
 	// a file with the connection string, instead of dsn
 	DSNFile string `key:"dsn_file,optional" is:"file" check:"any"`
@@ -61,7 +62,7 @@ func Open(o Options) (db *DB, err error) {
 	if err = db.secrets.init(o.Keys); err != nil {
 		return nil, err
 	}
-	limits := sqlconn.Options{Connections: 2, IdleFor: time.Minute}
+	limits := sqlconn.Options{Connections: 2, IdleFor: time.Minute, Lifetime: 5 * time.Minute} // so that a pooler can move them to another server
 	if db.orders, err = sqlconn.PostgresPrimary(o.DSN, limits); err == nil {
 		limits.CheckAfter = time.Second // a bill has no time limit, and a process that stops has only one try
 		db.usage, err = sqlconn.PostgresPrimary(o.DSN, limits)

@@ -25,7 +25,7 @@ import (
 // NewPath is the path of a redirect or a rewrite.
 type NewPath struct {
 	// replaces the `path_prefix` of the rule, or else the path of the host pattern; `/` removes it. A member's own path that begins like the
-	// public prefix is not translated, a cookie gets the prefix even if it is meant for a neighbour, and the prefix without its slash is not redirected. The new path must not name another tenant, as most do with `path: "/{tenant}/"`
+	// public prefix is not translated, nor is one with unescaped UTF-8, a cookie gets the prefix even if it is meant for a neighbour, and the prefix without its slash is not redirected. The new path must not name another tenant, as most do with `path: "/{tenant}/"`
 	Prefix string `key:"replace_prefix_match,optional" is:"URL path"`
 	// replaces the whole path; `$1` to `$9` are the groups of the rule's `path_regex`, and any other `$` is text; the query stays. Jetway does not translate
 	// `Location`, cookies or `Destination` for it
