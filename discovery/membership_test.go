@@ -210,6 +210,9 @@ func TestMembershipRestarts(t *testing.T) {
 		f(time.Second, "a@10.0.0.1 b@10.0.0.2", a, b)
 		f(time.Second, "a@10.0.0.1", a, idleSource("exec b")) // too short for its list
 		f(3*time.Second, "a@10.0.0.1 b@10.0.0.2", a, idleSource("exec b"))
+		f(time.Second, "") // the sources are removed
+		f(time.Second, "", &printSource{name: "a", fail: "find"})
+		f(time.Second, "a@10.0.0.1", a)
 		time.Sleep(savedListTTL)
 		f(time.Second, "", &printSource{name: "a", fail: "find"})
 	})

@@ -58,7 +58,7 @@ func (m *Membership) saveLists(ctx context.Context) {
 		if err != nil {
 			panic("BUG: cannot encode members as JSON: " + err.Error())
 		}
-		if len(lists) == 0 || string(text) == saved {
+		if len(lists)+len(before) == 0 || string(text) == saved {
 			continue
 		}
 		if err = files.ReplaceText(filepath.Join(m.StateDir, listsFile), 0o600, time.Time{}, string(text)); err == nil {
