@@ -21,11 +21,12 @@ Tenants keep that for which a table has no column, such as their plan or hosts.
 In YAML, the same holds for a key that no tenant has.
 
 To change from YAML to a table, import the whole file into an empty one. Only then
-new names keep their API keys, so check that their IDs are the same. Jetway refuses
-another ID only if it has loaded the name among the highest 1,000, and never with
-this ID.
-Without IDs, write the header "name" first. Tenants without IDs lose their sessions
-when the store gives them one, and their earlier usage gets that ID only after
+new names keep their API keys, so check that their IDs are the same. Jetway can
+miss another ID: it remembers only the highest 1,000 that it has loaded, and
+accepts any that the name has had.
+
+For tenants without IDs, write the header "name" first. They lose their sessions
+when the store gives them an ID, and their earlier usage gets that only after
 their next request.
 
 The store also takes the columns that "jetway tenants export" writes, and the keys
