@@ -149,9 +149,14 @@ func (k *orderKeeper) isPast(name string, who tenant.Who) bool {
 	case now.ID < 0:
 		return now.Since != 0
 	case now.ID > 0:
-		return k.book.LastDeletedAt(name, 0) != 0
+		return k.wasOfOther(name, now.ID)
 	}
 	return time.Since(time.UnixMilli(k.book.LastDeletedAt(name, 0))) < meter.HistoryMinutes*time.Minute
+}
+
+// wasOfOther implements meter.Meter.WasOfOther.
+func (k *orderKeeper) wasOfOther(name string, id tenant.ID) bool {
+	return k.book.LastDeletedAt(name, 0) != 0 || k.book.NameLoss(name).For(id) != 0
 }
 
 // Drop implements order.Directory.

@@ -16,10 +16,10 @@ import (
 	"jetway/tenant/stored"
 )
 
-// TestDayOfTenantWithoutID: a tenant keeps its figures when it gets an ID, but a deleted one leaves none to the next with its name.
+// TestDayOfTenantWithoutID: a tenant keeps its figures when it gets an ID, but a deleted or renamed one leaves none to the next with its name.
 func TestDayOfTenantWithoutID(t *testing.T) {
 	dir := t.TempDir()
-	os.WriteFile(filepath.Join(dir, "tenants.csv"), []byte("name,id\nkept,1\nnext,2\n"), 0o600)
+	os.WriteFile(filepath.Join(dir, "tenants.csv"), []byte("name,id\nkept,1\nnext,2\nreused,3\n"), 0o600)
 	lb, err := newOffline(hostsConfig(t, dir, "directory: {file: tenants.csv}"))
 	if err != nil {
 		t.Fatal(err)
@@ -28,20 +28,32 @@ func TestDayOfTenantWithoutID(t *testing.T) {
 	now := time.Now()
 	m := meter.New(now.Add(-5 * time.Hour))
 	m.WhoHas, m.IsPast = lb.orders.whoHas, lb.orders.isPast
-	for _, name := range []string{"kept", "next"} {
+	for _, name := range []string{"kept", "next", "reused"} {
 		m.Count([]byte(name), 0, &meter.Sample{Ended: true, Counts: meter.Counts{meter.Status2xx: 1}})
 	}
 	m.BeginMinute(now.Add(-4*time.Hour - 50*time.Minute))
 	m.BeginMinute(now.Add(-3 * time.Hour))
 	lb.orders.book.Delete(orders.Deletion{Tenant: "next", ID: tenant.KeyOf("next", 0), At: now.Add(-2 * time.Hour).UnixMilli()})
 	lb.orders.EndDeleted()
+	lb.orders.book.NoteRename("reused", 9)
 	m.BeginMinute(now)
-	for name, want := range map[string]uint64{"kept": 1, "next": 0} {
+	for name, want := range map[string]uint64{"kept": 1, "next": 0, "reused": 0} {
 		var got uint64
 		meter.Rows(m.Report(meter.Query{Tenants: []string{name}, Minutes: meter.HistoryMinutes, BySpan: true, Day: true}), func(r *meter.Row) { got += r.Counts.Requests() })
 		if got != want {
 			t.Errorf("the day of %s has %d requests, want %d", name, got, want)
 		}
+	}
+}
+
+// TestFiguresOfPeerWithoutIDs: another load balancer, whose file has IDs already, asks for them.
+func TestFiguresOfPeerWithoutIDs(t *testing.T) {
+	lb, _ := twoSites(t, t.TempDir(), "name\nkept\nreused\n")
+	m := meter.New(time.Now())
+	m.WhoHas, m.WasOfOther = lb.orders.whoHas, lb.orders.wasOfOther
+	lb.orders.book.NoteRename("reused", 9)
+	if m.HasOther("kept", 1) || !m.HasOther("reused", 2) || m.HasOther("reused", 9) {
+		t.Errorf("kept: %v, its next tenant: %v, the renamed one: %v", m.HasOther("kept", 1), m.HasOther("reused", 2), m.HasOther("reused", 9))
 	}
 }
 

@@ -15,7 +15,7 @@ func (lb *loadBalancer) newUsage(cfg *config.Config) {
 		DeletedAt: lb.orders.book.LastDeletedAt, NextLoss: lb.orders.book.NextLoss, PlanName: lb.planName, TextID: lb.tenants.plans.TextID, PlanOfToday: lb.planOfToday,
 		SignedUpAt: lb.orders.Stored.SignedUpAt, StoredName: lb.orders.StoredName, Name: cfg.Name, Node: lb.node, StateDir: cfg.StateDir, IsReadOnly: cfg.StateDir == "" && hasUsage(lb.stateDir),
 		Replaced: lb.replaced, Log: lb.log})
-	lb.usage.Meter.WhoHas, lb.usage.Meter.IsPast = lb.orders.whoHas, lb.orders.isPast
+	lb.usage.Meter.WhoHas, lb.usage.Meter.IsPast, lb.usage.Meter.WasOfOther = lb.orders.whoHas, lb.orders.isPast, lb.orders.wasOfOther
 	lb.configureUsage(cfg)
 	lb.tenants.plans.OnOwnQuota(lb.usage.CountForTenants)
 }

@@ -64,12 +64,16 @@ func (m *Meter) labelOfToday(name string) (label string, isKnown bool) {
 	return Label(name, who), who.ID != 0
 }
 
-// HasOther reports whether a name is known to be that of another tenant here, or of one without an ID. id 0 stands for any.
+// HasOther reports whether a name is known to be that of another tenant here. One without an ID is the same, unless the name has
+// been another's. id 0 stands for any.
 func (m *Meter) HasOther(name string, id tenant.ID) bool {
 	if id <= 0 || m.WhoHas == nil {
 		return false
 	}
 	here := m.WhoHas(name).ID
+	if here < 0 && m.WasOfOther != nil {
+		return m.WasOfOther(name, id)
+	}
 	return here != 0 && here != id
 }
 

@@ -25,9 +25,10 @@ type Meter struct {
 	// OnTenant is called before Admit first checks an account, and can call AddSpent. May be nil.
 	OnTenant func(account string)
 	// WhoHas returns the tenant that has a name now. IsPast reports whether one is deleted, or another one has its name.
-	// Neither may block or call the Meter. Both can be nil.
-	WhoHas func(name string) tenant.Who
-	IsPast func(name string, who tenant.Who) bool
+	// WasOfOther reports whether another tenant than this one has ever lost a name. None may block or call the Meter. All can be nil.
+	WhoHas     func(name string) tenant.Who
+	IsPast     func(name string, who tenant.Who) bool
+	WasOfOther func(name string, id tenant.ID) bool
 
 	seed         maphash.Seed
 	minute       atomic.Int64 // the one that is being counted, since 1970
