@@ -88,7 +88,7 @@ stored tenants that would lose a plan or domain only if their number has grown.`
 				return err
 			}
 			if tenants == "" {
-				fmt.Fprintf(c.ErrOrStderr(), "jetway: %s does not exist here or is empty; the load balancers keep their tenants files\n", path)
+				fmt.Fprintf(c.ErrOrStderr(), "jetway: %s does not exist here or is empty; each load balancer reads its own file with that name\n", path)
 			}
 		}
 		a := rollout{targets: all, force: force, file: admin.NewConfigFile(saved, tenants)}

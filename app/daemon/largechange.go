@@ -103,13 +103,25 @@ func checkAppliedVariables(old, next *config.Config) error {
 	return nil
 }
 
-// storedLosses says which domains, plans, quotas and hosts a prepared change takes from the tenants in the store, and which own hosts from any.
+// storedLosses says which domains, plans, quotas and hosts a prepared change takes from the tenants in the store, which own hosts from any,
+// and how many tenants another file lacks.
 func (t *tenantComponent) storedLosses(c *change) []string {
 	ownHosts := takenOwnHosts(c.old, c.next, t.current(), c.directory)
 	if c.directory.live == nil {
-		return ownHosts
+		return append(ownHosts, missingInOtherFile(t.current(), c.directory)...)
 	}
 	return slices.Concat(t.lossesBetween(c.old, c.next, storedUse{}), t.takenHosts(c.old, c.next), ownHosts)
+}
+
+// missingInOtherFile is for a change of the file's name, to which max_shrink does not apply.
+func missingInOtherFile(now, next *tenantDirectory) []string {
+	if now.list == nil || next.list == nil || now.cfg.TenantsFile == next.cfg.TenantsFile {
+		return nil
+	}
+	if lost := now.list.CountMissingIn(next.list); lost > 0 {
+		return []string{fmt.Sprintf("the new tenants file %q lacks %d of the %d tenants in %q", next.cfg.TenantsFile, lost, now.list.Len(), now.cfg.TenantsFile)}
+	}
+	return nil
 }
 
 // takenHosts says which hosts a change takes from a wildcard, and gives to another service or the admin API, although a stored tenant has their name.

@@ -245,6 +245,17 @@ func TestApplyKnowsRemovalOfReusedName(t *testing.T) {
 	}
 }
 
+func TestApplyOfOtherTenantsFileNamesMissing(t *testing.T) {
+	r := newReloadFixture(t)
+	for text, want := range map[string]int{"name,id\n": 1, "name,id\nacme.com,7\n": 0} {
+		r.write("new.csv", text)
+		p, err := r.prepareConfig(admin.ConfigFile{Text: strings.Replace(reloadConf, "tenants.csv", "new.csv", 1)})
+		if err != nil || strings.Count(strings.Join(p.Warnings, "\n"), "lacks 1 of the 1 tenants") != want {
+			t.Errorf("%q: warnings %q, %v", text, p.Warnings, err)
+		}
+	}
+}
+
 func TestApplyOfOtherKeysFileNamesDrops(t *testing.T) {
 	r, hash := newReloadFixture(t), strings.Repeat("ab", 32)
 	conf := func(keys string) string {
