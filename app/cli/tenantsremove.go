@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -64,7 +65,11 @@ that a deletion has spared always needs --id.`,
 			return deleteThroughAPI(c, cl, name)
 		}
 		if err = editFile(c, args); id != 0 && errors.Is(err, tenant.ErrNotFound) {
-			return deleteThroughAPI(c, cl, name)
+			ofFile := err
+			if err = deleteThroughAPI(c, cl, name); errors.Is(err, syscall.ECONNREFUSED) {
+				return fmt.Errorf("%s\n%w", firstLine(ofFile), err)
+			}
+			return err
 		}
 		if err == nil && hasOthers(cfg) && cl.setUp(io.Discard) == nil {
 			if status, body, _ := cl.request(c.Context(), http.MethodPost, orderPath(name, "refresh", nil), nil); status == http.StatusConflict {
