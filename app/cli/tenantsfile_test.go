@@ -276,6 +276,8 @@ func TestImportFromYAMLKeepsKeys(t *testing.T) {
 			t.Errorf("%s: exit code %d, %s%s", entry, got, &said, left)
 		}
 	}
+	os.WriteFile(filepath.Join(cfg.StateDir, "last-tenants.yaml"), []byte("- {name: zed, id: 5}\n"), 0o600)
+	f("{name: zed, id: 2}", 1, 0)
 	f("{name: acme, id: 7}", 1, 0)
 	f("{name: acme, id: 1}", 0, 0)
 	f("{name: zed, id: 2}", 0, 1)

@@ -98,6 +98,9 @@ func checkImportedIDs(c *cobra.Command, f *tenant.CSVFile, more []tenant.Entry) 
 		return nil
 	}
 	f.Used, _ = cfg.UsedIDs() // without them, only the warning is missing
+	if f.IsNew() {            // see countKeptKeys
+		cfg.AddSavedIDs(f.Used)
+	}
 	for _, e := range more {
 		warnOfUsedID(c, f, e.Name, e.ID)
 	}

@@ -22,8 +22,8 @@ In YAML, the same holds for a key that no tenant has.
 
 To change from YAML to a table, import the whole file into an empty one. Only then
 new names keep their API keys, so check that their IDs are the same. Jetway can
-miss another ID: it remembers only the highest 1,000 that it has loaded, and
-accepts any that the name has had.
+miss another ID: it compares with the last file that it has loaded in each format
+and with the highest 1,000 IDs, and accepts any that the name has there.
 
 For tenants without IDs, write the header "name" first. They lose their sessions
 when the store gives them an ID, and their earlier usage gets that only after

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"jetway/internal/files"
@@ -94,6 +95,23 @@ func (c *Config) UsedIDs() (tenant.UsedIDs, error) {
 		err = nil
 	}
 	return tenant.ParseUsedIDs(string(saved)), err
+}
+
+// AddSavedIDs adds what the copies of tenants files know, in any format. UsedIDs has only the highest IDs.
+func (c *Config) AddSavedIDs(to tenant.UsedIDs) {
+	all, _ := os.ReadDir(c.StateDir) // without them, there are none
+	for _, e := range all {
+		path := filepath.Join(c.StateDir, e.Name())
+		if path != savedTenants(c.StateDir, path) {
+			continue
+		}
+		f, err := c.Tenants.LoadFile(path, new(tenant.PlanNumbers))
+		for i := 0; err == nil && i < len(f.Entries); i++ {
+			if e := f.Entries[i]; e.ID > 0 && to[e.ID] == "" {
+				to[e.ID] = strings.ToLower(e.Name)
+			}
+		}
+	}
 }
 
 // SaveUsedIDs adds the IDs of the tenants file, whose list can be nil, to those in the folder for state.
