@@ -206,6 +206,16 @@ func TestWriteInvalidates(t *testing.T) {
 	}
 }
 
+// TestOwnPathIsNotShared: its responses have lost the path in their headers, also if the client has sent it.
+func TestOwnPathIsNotShared(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: ["*.app.test"], cache: {shared_paths: [/site]}, domains: {web: {}}}`, app: lasting()})
+	s.want("GET www.acme.test/site/a", miss)
+	s.want("GET www.acme.test/site/a", hit)
+	s.want("GET acme.app.test/site/a", miss)
+	s.want("GET shop.acme.test/site/a", hit)
+}
+
 // TestEchoInCompressedBody: it is found across the pieces in which the body is unpacked.
 func TestEchoInCompressedBody(t *testing.T) {
 	t.Parallel()

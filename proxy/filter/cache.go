@@ -17,7 +17,8 @@ import (
 // Cache stores the responses of members that allow it.
 type Cache struct {
 	cache.Options `key:",inline"`
-	// paths, with all below them, that are the same for all tenants and hosts of a domain, such as `/static`; a response that has the host or the name of its tenant in it is not shared; nor do requests with different `Origin` share, or with different API keys unless `ignore_headers` has these
+	// paths, with all below them, that are the same for all tenants and hosts of a domain, such as `/static`; a response that has the host or the name of its tenant in it is not shared; nor do requests with different `Origin` share, or with different API keys unless `ignore_headers` has these;
+	// an own host with a path shares nothing, and a write there leaves the shared response
 	SharedPaths []string `key:"shared_paths,optional" is:"rule path"`
 	// paths, with all below them, whose responses count as `public`: they are the same with any cookie or login, see
 	// [static files](cache.md#static-files); `{tenant}` has no meaning here, so use a rule with `path_regex`
@@ -140,14 +141,14 @@ func (c *Cache) describe(x *Exchange, v *cache.Visit) {
 		v.RoutedHost, v.RoutedPath = x.RoutedHost, x.Path
 	}
 	b := v.Context
-	if len(x.Path) == len(x.SentPath) && x.isPlainlyBelow(c.SharedPaths) {
+	if x.OwnPath == "" && x.isPlainlyBelow(c.SharedPaths) {
 		v.SharedAs = d.Host.Pattern
 	} else {
 		b = strconv.AppendInt(append(append(b, x.Request.RawHost...), ' ', '0'+byte(d.Tenant.Outcome)), int64(tenantID(x)), 10)
 		if plan := x.Tenants.Plan(&d.Tenant); plan != nil && slices.ContainsFunc(x.edits, mayHavePlan) {
 			b = append(append(b, ' '), plan.Name...)
 		}
-		b = append(append(b, ' '), x.Path[:len(x.Path)-min(len(x.Path), len(x.SentPath))]...) // the path of an own host
+		b = append(append(b, ' '), x.OwnPath...) // a stored response has lost it in its headers
 	}
 	if b = append(b, ' '); !bytes.Equal(x.Forwarding.Host, x.Request.RawHost) {
 		b = append(b, x.Forwarding.Host...)
