@@ -46,6 +46,28 @@ func TestDayOfTenantWithoutID(t *testing.T) {
 	}
 }
 
+// TestFiguresWithoutIDAfterRenameInFile: an editor leaves no other trace of it.
+func TestFiguresWithoutIDAfterRenameInFile(t *testing.T) {
+	now, counts := time.Now(), meter.Counts{meter.Status2xx: 1}
+	m := meter.New(now.Add(-3 * time.Hour))
+	for _, next := range []time.Time{now.Add(-170 * time.Minute), now.Add(-time.Minute), now, now} {
+		for _, name := range []string{"kept", "reused"} {
+			m.Count([]byte(name), 0, &meter.Sample{Ended: true, Counts: counts, Path: []byte("/a"), PathMicros: 1000})
+		}
+		m.BeginMinute(next)
+	}
+	before, _ := tenant.NewList([]tenant.Entry{{Name: "kept", ID: 1}, {Name: "reused", ID: 2}}, nil)
+	after, _ := tenant.NewList([]tenant.Entry{{Name: "kept", ID: 1}, {Name: "renamed", ID: 2}, {Name: "reused", ID: 3}}, nil)
+	endFiguresOfLostNames(m, before, after)
+	for name, want := range map[string]uint64{"kept": 4, "reused": 0} {
+		var got uint64
+		meter.Rows(m.Report(meter.Query{Tenants: []string{name}, Minutes: meter.HistoryMinutes, BySpan: true, Day: true}), func(r *meter.Row) { got += r.Counts.Requests() })
+		if paths := m.PathsOfDay(name).List; got != want || (len(paths) > 0) != (want > 0) {
+			t.Errorf("%s has %d requests and the paths %v, want %d", name, got, paths, want)
+		}
+	}
+}
+
 // TestFiguresOfPeerWithoutIDs: another load balancer, whose file has IDs already, asks for them.
 func TestFiguresOfPeerWithoutIDs(t *testing.T) {
 	lb, _ := twoSites(t, t.TempDir(), "name\nkept\nreused\n")

@@ -7,6 +7,7 @@ import (
 	"jetway/app/config"
 	"jetway/app/usage"
 	"jetway/tenant"
+	"jetway/tenant/meter"
 )
 
 // newUsage creates what looks after the counts of the tenants.
@@ -47,7 +48,23 @@ func (lb *loadBalancer) planOfToday(name string) string {
 }
 
 func (lb *loadBalancer) prepareUsage(c *change) (commit, abort func(), err error) {
-	return func() { lb.configureUsage(c.next) }, nil, nil
+	before := lb.tenants.current().list
+	return func() {
+		lb.configureUsage(c.next)
+		endFiguresOfLostNames(lb.usage.Meter, before, c.directory.list)
+	}, nil, nil
+}
+
+// endFiguresOfLostNames is for a tenant that has got an ID, and then loses its name in the file. Only the name says whose its earlier figures are.
+func endFiguresOfLostNames(m *meter.Meter, before, after *tenant.List) {
+	if before == nil || before == after || after == nil {
+		return
+	}
+	m.EndWithoutID(func(name string) bool {
+		was, _ := before.Lookup([]byte(name), 0)
+		is, _ := after.Lookup([]byte(name), 0)
+		return was.HasID() && is.ID != was.ID
+	})
 }
 
 func hasUsage(stateDir string) bool {

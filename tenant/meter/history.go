@@ -110,8 +110,8 @@ func (m *Meter) BeginMinute(now time.Time) {
 			isPast := m.isPast(e)
 			if name != "" && !isPast {
 				sh.days.keepOldSpans(e, next, &w)
-			} else if isPast && e.paths != nil { // another tenant can have the table
-				sh.paths, e.paths = slices.DeleteFunc(sh.paths, func(t *pathTable) bool { return t == e.paths }), nil
+			} else if isPast {
+				sh.dropPaths(e)
 			}
 			e.rows = slices.DeleteFunc(e.rows, func(r *row) bool {
 				if r.endMinute(minute, next, e.byMinute, &w); isPast {

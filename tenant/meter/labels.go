@@ -152,3 +152,26 @@ func nameIn(label []byte) []byte {
 	}
 	return label
 }
+
+// EndWithoutID removes the figures, but not the usage, that were counted without an ID under the names for which isLost holds.
+func (m *Meter) EndWithoutID(isLost func(name string) bool) {
+	m.eachShard(func(sh *shard) {
+		for label, e := range sh.tenants {
+			if label == "" || label != e.Name || !isLost(label) {
+				continue
+			}
+			sh.dropPaths(e)
+			e.pulse = pulse{}
+			for _, r := range e.rows {
+				r.resetNow()
+				r.total, r.past = nil, nil
+			}
+		}
+		for label, d := range sh.days.byLabel {
+			if !strings.Contains(label, "#") && isLost(label) {
+				sh.days.size -= d.size()
+				delete(sh.days.byLabel, label)
+			}
+		}
+	})
+}

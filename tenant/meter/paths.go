@@ -231,6 +231,13 @@ func (p *Paths) Add(other Paths) {
 	slices.SortFunc(p.List, func(a, b Path) int { return cmp.Or(cmp.Compare(b.Micros, a.Micros), cmp.Compare(a.Text, b.Text)) })
 }
 
+// dropPaths lets another tenant have the table of an entry.
+func (sh *shard) dropPaths(e *entry) {
+	if e.paths != nil {
+		sh.paths, e.paths = slices.DeleteFunc(sh.paths, func(t *pathTable) bool { return t == e.paths }), nil
+	}
+}
+
 // Paths returns the costliest paths of the tenant with a name.
 func (m *Meter) Paths(name string) (all Paths) {
 	m.eachWithName(name, func(e *entry) {
