@@ -25,7 +25,11 @@ func (lb *loadBalancer) ingressComponents() []component {
 	}
 	return []component{
 		{name: "routes of Kubernetes", stage: stageBackground, run: lb.ingress.Run, warnings: lb.codedWithoutSecrets(problem.Ingress, lb.ingress.Warnings), prepare: func(c *change) (commit, abort func(), err error) {
-			return func() { lb.ingress.SetBase(c.next.IngressBase) }, nil, nil
+			return func() {
+				if lb.ingress.SetBase(c.next.IngressBase); c.next.Ingress != nil {
+					lb.ingress.Connector.Renew(c.next.Ingress.Access)
+				}
+			}, nil, nil
 		}},
 		{name: "filters of Kubernetes", stage: stageBackground, run: lb.ingress.Filters.Run},
 	}

@@ -60,6 +60,8 @@ type Options struct {
 // Controller keeps the routes of a load balancer in step with Kubernetes. A nil Controller has none.
 type Controller struct {
 	Options
+	Connector kubernetes.Connector
+
 	settings    Settings
 	namespace   string
 	placeholder *tls.Certificate
@@ -82,6 +84,7 @@ type Controller struct {
 func New(settings Settings, base *Base, o Options) *Controller {
 	access, _ := settings.Access.InPod() // the watches report the error
 	c := &Controller{Options: o, settings: settings, namespace: access.Namespace, names: newExternalNames(), store: newStore(&settings, access.Namespace)}
+	c.Connector.Access = settings.Access
 	c.writer.leads, c.writer.changed = o.Leads, make(chan struct{}, 1)
 	c.placeholder, _ = certificate.SelfSigned(&x509.Certificate{Subject: pkix.Name{CommonName: "Jetway has no certificate for this host"}}) // nil after an error
 	c.base.Store(base)
@@ -124,9 +127,8 @@ func (c *Controller) Await(ctx context.Context) {
 func (c *Controller) Run(ctx context.Context) error {
 	var all sync.WaitGroup
 	defer all.Wait()
-	connector := &kubernetes.Connector{Access: c.settings.Access}
-	all.Go(func() { c.store.run(ctx, connector, c.Log) })
-	all.Go(func() { c.writer.run(ctx, connector) })
+	all.Go(func() { c.store.run(ctx, &c.Connector, c.Log) })
+	all.Go(func() { c.writer.run(ctx, &c.Connector) })
 	all.Go(func() { c.keepSaved(ctx) })
 	if c.settings.ExternalNames {
 		all.Go(func() { c.names.run(ctx, c.store.changed) })

@@ -22,7 +22,7 @@ type Settings struct {
 	Controller string `key:"controller" default:"jetway.dev/controller"`
 	// more classes of Ingress objects to serve, such as nginx
 	Classes []string `key:"classes" is:"name"`
-	// where Jetway reads objects; empty: in all namespaces
+	// where Jetway reads objects; empty: in all namespaces. While Jetway lacks the rights for one that exists, a start keeps the saved routes of all, and warns
 	Namespaces []string `key:"namespaces" is:"name"`
 	// false: only Ingress objects
 	GatewayAPI bool `key:"gateway_api" default:"true"`

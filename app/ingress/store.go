@@ -120,7 +120,7 @@ func pathOf(api, namespace, plural string) string {
 func addWatch[T object](s *store, namespaces []string, api, plural string, only selector, field func(*objects) *map[string]T, nameOf func(T) lookup) {
 	for _, namespace := range namespaces {
 		w := &kubernetes.Watch[T]{Path: pathOf(api, namespace, plural), Fields: only.fields, Labels: only.labels, Optional: api == gatewayAPI || api == gatewayAPI+"beta1",
-			OnChange: func(before, after T) { noteChange(s, before, after, nameOf) }, Same: func(before, after T) bool {
+			OnChange: func(before, after T, isEvent bool) { noteChange(s, before, after, isEvent, nameOf) }, Same: func(before, after T) bool {
 				a, b := before.meta(), after.meta()
 				return a.ResourceVersion != "" && a.ResourceVersion == b.ResourceVersion && a.UID == b.UID
 			}}
@@ -137,9 +137,10 @@ func addWatch[T object](s *store, namespaces []string, api, plural string, only 
 }
 
 // noteChange starts a translation, unless only a status has changed: thousands of those must not delay a route.
-func noteChange[T object](s *store, before, after T, nameOf func(T) lookup) {
+// Only an event shows that, because a restored cluster gives out generations again.
+func noteChange[T object](s *store, before, after T, isEvent bool, nameOf func(T) lookup) {
 	var none T
-	both := before != none && after != none && before.meta().UID == after.meta().UID
+	both := isEvent && before != none && after != none && before.meta().UID == after.meta().UID
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch p := &s.pending; {

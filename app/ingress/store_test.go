@@ -2,9 +2,11 @@ package ingress
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/rs/zerolog"
@@ -82,6 +84,24 @@ func deleteNamespace(t *testing.T, hasGatewayAPI bool, remove func(*harness.Kube
 	if s.snapshot() == nil || s.problem() == nil {
 		t.Errorf("the new namespace stops the others, or its lack of rights is no problem: %v", s.problem())
 	}
+}
+
+// TestListAfterRestore: the cluster has given another spec the same generation.
+func TestListAfterRestore(t *testing.T) {
+	api := harness.NewKubernetes()
+	var lists atomic.Int32
+	api.Misbehave(func(w http.ResponseWriter, r *http.Request) bool {
+		isOurs := strings.HasSuffix(r.URL.Path, "/ingresses")
+		if isOurs && !r.URL.Query().Has("watch") { // its watch ends at once
+			fmt.Fprintf(w, `{"kind": "List", "metadata": {"resourceVersion": "1"}, "items": [{"metadata": {"name": "a", "uid": "u", "generation": 2, "resourceVersion": "%d"}}]}`, lists.Add(1))
+		}
+		return isOurs
+	})
+	s := newStore(new(Settings), "ns")
+	runAgainst(t, api, func(ctx context.Context, c *kubernetes.Connector) { s.run(ctx, c, zerolog.Nop()) })
+	harness.Eventually(t, "there is a list", func() bool { return s.snapshot() != nil })
+	s.takeChanges()
+	harness.Eventually(t, "a later list counts as a change", func() bool { return s.takeChanges().spec })
 }
 
 // TestNamespacesNeedNoRight: without the Gateway API, release 0.3.0 did not ask for it.

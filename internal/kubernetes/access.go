@@ -29,7 +29,7 @@ const (
 // Access says where the API server is and how to authenticate. Without a Server, it
 // is the service account of the pod in which Jetway runs.
 type Access struct {
-	// how to reach the API server from outside of the cluster; empty: the service account of the pod
+	// how to reach the API server from outside of the cluster; empty: the service account of the pod; for `ingress`, another server in it needs a restart
 	Kubeconfig string           `key:"kubeconfig" is:"file"` // package config gives it to UseKubeconfig
 	Settings   command.Settings `key:",inline"`              // for the program in its exec
 

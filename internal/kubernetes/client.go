@@ -8,6 +8,7 @@ package kubernetes
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,6 +20,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode"
 
@@ -46,6 +48,8 @@ const (
 type Connector struct {
 	Access Access
 
+	renewed atomic.Pointer[Access] // nil: Access counts
+
 	mu      sync.Mutex          // guards printed; held while the program runs
 	printed *printedCredentials // nil: there are none
 }
@@ -60,9 +64,16 @@ type Client struct {
 	http      *http.Client
 }
 
+// Renew takes the kubeconfig of a reload for the next connections, unless it names another server.
+func (c *Connector) Renew(a Access) {
+	if a.Server == c.Access.Server {
+		c.renewed.Store(&a)
+	}
+}
+
 // Connect returns a Client with the current credentials and certificates. Close it after use.
 func (c *Connector) Connect(ctx context.Context) (*Client, error) {
-	a, err := c.Access.InPod()
+	a, err := cmp.Or(c.renewed.Load(), &c.Access).InPod()
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -77,6 +78,27 @@ func TestToken(t *testing.T) {
 	}
 	if want := "/a Bearer one, /redirect Bearer two"; strings.Join(got, ", ") != want {
 		t.Fatalf("got %q, want %s", got, want)
+	}
+}
+
+func TestRenewedKubeconfig(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Header.Get("Authorization")) }))
+	defer server.Close()
+	c := mustConnector(t, t.TempDir(), "server: "+server.URL, "token: old")
+	c.Renew(mustConnector(t, t.TempDir(), "server: "+server.URL, "token: new").Access)
+	c.Renew(mustConnector(t, t.TempDir(), "server: "+server.URL+"/other", "token: other").Access)
+	client, err := c.Connect(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	body, err := client.Do(t.Context(), http.MethodGet, "/", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer body.Close()
+	if got, _ := io.ReadAll(body); string(got) != "Bearer new" {
+		t.Errorf("the server got %q", got)
 	}
 }
 

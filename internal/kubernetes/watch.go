@@ -43,7 +43,8 @@ type Watch[T interface{ Key() string }] struct {
 	Optional bool
 	// OnChange is called for each object that a list or an event adds, replaces or removes; nil: nothing is. The object
 	// that is not there is the zero value. It must not call the Watch. For events, it takes the place of the function of Run.
-	OnChange func(before, after T)
+	// Without isEvent, anything can have happened between the two, such as a restore of the cluster.
+	OnChange func(before, after T, isEvent bool)
 	// Same reports whether a list has an object unchanged. Then the copy keeps the one that it has. May be nil.
 	Same func(before, after T) bool
 
@@ -113,12 +114,12 @@ func (r *Watch[T]) Replace(objects map[string]T) {
 		if old, had := before[key]; had && r.Same != nil && r.Same(old, o) {
 			objects[key] = old
 		} else {
-			r.OnChange(old, o)
+			r.OnChange(old, o, false)
 		}
 	}
 	for key, old := range before {
 		if none, stays := objects[key]; !stays {
-			r.OnChange(old, none)
+			r.OnChange(old, none, false)
 		}
 	}
 }
@@ -323,7 +324,7 @@ func (r *Watch[T]) apply(kind string, object json.RawMessage) error {
 		delete(r.objects, key)
 	}
 	if r.OnChange != nil {
-		r.OnChange(before, r.objects[key])
+		r.OnChange(before, r.objects[key], true)
 	}
 	if len(r.objects) > ObjectsMax {
 		return fmt.Errorf("the Kubernetes API server has more than %d objects", ObjectsMax)

@@ -32,7 +32,7 @@ func TestReplace(t *testing.T) {
 	w := Watch[*thing]{Same: func(a, b *thing) bool { return *a == *b }}
 	kept := &thing{"a", "1"}
 	w.Replace(map[string]*thing{"a": kept, "b": {"b", "1"}, "c": {"c", "1"}})
-	w.OnChange = func(before, after *thing) { got = append(got, fmt.Sprint(before, after)) }
+	w.OnChange = func(before, after *thing, _ bool) { got = append(got, fmt.Sprint(before, after)) }
 	w.Replace(map[string]*thing{"a": {"a", "1"}, "b": {"b", "2"}, "d": {"d", "1"}})
 	if slices.Sort(got); strings.Join(got, ", ") != "&{b 1} &{b 2}, &{c 1} <nil>, <nil> &{d 1}" || w.Snapshot()["a"] != kept {
 		t.Error(got)
