@@ -303,7 +303,7 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, batch string, oldName
 			return nil, err
 		}
 	case in.ID != 0 && t.ID != tenant.ID(in.ID):
-		err = fmt.Errorf("it has the ID %d in the store, and not %d; an ID never changes, so give it that one, or another name", t.ID, in.ID)
+		err = fmt.Errorf("it has the ID %d in the store, and not %d; an ID never changes, so give it that one if it is the same tenant, or else rename or remove the stored one", t.ID, in.ID)
 		if other := tenant.ID(in.ID); c.Stored.WasDeleted(other) || w.WithID(other).Exists() {
 			err = fmt.Errorf("another tenant has this name now, and that with the ID %d was deleted or renamed; remove its line, or give it its new name", in.ID)
 		} else if c.DirectoryConfig().TenantsFile != "" {

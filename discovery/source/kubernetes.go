@@ -31,7 +31,7 @@ const AllNamespaces = "*"
 // Kubernetes is the Source of members that run in the pods of Services. It also finds
 // the other load balancers, if they run in pods.
 type Kubernetes struct {
-	// where the Services are; empty: in those of services, or in the one of Jetway; `"*"`: in all
+	// where the Services are; empty: in those of services, or in the one of Jetway; `"*"`: in all. Remove a deleted one here: if its rights have gone with it, its last members can stay
 	Namespaces []string          `key:"namespaces" is:"namespace"`
 	Access     kubernetes.Access `key:",inline"`
 	// the Services to use; empty: all that have the annotation `jetway.dev/domain`, or the name of a domain

@@ -35,7 +35,7 @@ type Config struct {
 	SQL *SQL `key:"sql"`
 	// a service that responds to GET with `{"id": 42, "active": true, "plan": "gold"}`, or 404
 	HTTP *HTTP `key:"http"`
-	// share of the tenants in a file that may be missing or renamed after a reload; if more are, Jetway rejects the reload
+	// share of the tenants in a file that may be missing or renamed after a reload; if more are, Jetway rejects the reload; if `file` names another one, it only warns
 	MaxShrink float64            `key:"max_shrink" is:"percentage" default:"50%"`
 	Cache     tenant.CacheConfig `key:",inline"`
 }
