@@ -231,7 +231,7 @@ func (cl *client) request(ctx context.Context, method, path string, body any) (s
 		}
 		if why, _, _ := strings.Cut(cl.responseError(status, text).Error(), ";"); why != said && time.Since(start) >= progressInterval/2 {
 			said = why
-			fmt.Fprintf(cl.progress, "jetway: %s; trying again\n", printable(why))
+			fmt.Fprintf(cl.progress, "jetway: %s; trying again for up to %.0f minutes\n", printable(why), admin.LongRequestTimeout.Minutes())
 		}
 	}
 }

@@ -254,7 +254,7 @@ func (in *whomToBlock) tenantID(c *Call) (tenant.ID, error) {
 	case err != nil:
 		return 0, &FieldError{"tenant", err}
 	case f.Outcome == tenant.LookupFailed:
-		return 0, Busy("the tenant directory is unavailable;")
+		return 0, Busy("the tenant directory is unavailable, and only a block for all tenants needs none;")
 	case f.Identity() == 0:
 		return 0, &FieldError{"tenant", c.maybeElsewhere(errors.New("the directory has no tenant " + in.Tenant))}
 	}
