@@ -41,7 +41,7 @@ func TestLongWaitNamesItsCause(t *testing.T) {
 		var said strings.Builder
 		cl := client{baseURL: "http://localhost", http: http.Client{Transport: &busyJetway{4}}, progress: startProgress(&said, "working")}
 		_, err := cl.call(t.Context(), http.MethodPost, "/api/v1/reload")
-		if cl.progress.end(); err != nil || !strings.Contains(said.String(), "jetway: other words; trying again\n") {
+		if cl.progress.end(); err != nil || !strings.Contains(said.String(), "jetway: other words; trying again for up to 15 minutes\n") {
 			t.Errorf("got %q, %v", said.String(), err)
 		}
 	})

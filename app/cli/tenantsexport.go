@@ -37,6 +37,9 @@ func tenantsExport() *cobra.Command {
 		Long: `Writes all tenants of the store to a .csv file, with their states, hosts and
 settings. The hashes of their API keys go to api-keys.csv in the same folder.
 "jetway tenants import" reads both into a store. Jetway need not run for this.
+An import refuses a tenant whose own quota names a service or amount that is gone.
+"jetway status" warns of those; correct them first.
+
 It never replaces a file that is in use as the directory. Give each export its
 own folder: one that is killed can leave new tenants beside old keys. New files
 get the mode 0640, whatever the umask is.`,
