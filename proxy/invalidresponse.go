@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -218,7 +219,7 @@ func (a *attempt) describe(e *zerolog.Event, rule string, line []byte) *zerolog.
 	e = e.Str("domain", m.Domain).Str("member", m.ID).Str("address", a.endpoint.Address).
 		Str("path", escapeLine(a.request.pathWithoutSecrets())).Str("rule", rule)
 	if line != nil {
-		e = e.Str("line", escapeLine(hideCredential(line)))
+		e = e.Str("line", escapeLine(hideCredential(line, a.request.head.Fields)))
 	}
 	return e
 }
@@ -230,12 +231,16 @@ func (r *request) pathWithoutSecrets() []byte {
 }
 
 // hideCredential removes the value of a cookie or of a header such as Authorization, and the parameters of a redirect, because logs never have these.
-func hideCredential(line []byte) []byte {
+// Any header of the request can be a credential, unless it describes the message.
+func hideCredential(line []byte, request []http1.Field) []byte {
 	name, _, hasValue := bytes.Cut(line, []byte(":"))
 	if i := bytes.IndexByte(line, '='); i >= 0 && http1.EqualFold(bytes.TrimSpace(name), []byte("set-cookie")) {
 		return append(line[:i+1:i+1], "..."...)
 	}
-	if i := len(name); hasValue && filter.HasCredential(string(bytes.TrimSpace(name))) {
+	lower := strings.ToLower(string(bytes.TrimSpace(name)))
+	isRepeated := !strings.HasPrefix(lower, "content-") && lower != "transfer-encoding" && lower != "connection" && lower != "upgrade" &&
+		slices.ContainsFunc(request, func(f http1.Field) bool { return http1.SameHeader(f.Name, lower) })
+	if i := len(name); hasValue && (isRepeated || filter.HasCredential(lower)) {
 		return append(line[:i+1:i+1], " ..."...)
 	}
 	if i := bytes.IndexAny(line, ";?"); i >= 0 && http1.EqualFold(bytes.TrimSpace(name), []byte("location")) {

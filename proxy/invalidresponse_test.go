@@ -4,12 +4,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"jetway/proxy/http1"
 )
 
 func TestInvalidLogText(t *testing.T) {
 	f := func(line, want string) {
 		t.Helper()
-		if got := escapeLine(hideCredential([]byte(line))); got != want {
+		if got := escapeLine(hideCredential([]byte(line), []http1.Field{{Name: []byte("x-customer")}, {Name: []byte("Content-Length")}})); got != want {
 			t.Errorf("%.80q is logged as %q, want %q", line, got, want)
 		}
 	}
@@ -17,6 +19,8 @@ func TestInvalidLogText(t *testing.T) {
 	f("set-cookie: id=secret\x01", "set-cookie: id=...")
 	f("Authorization : Basic secret", "Authorization : ...")
 	f("Location : /a;jsessionid=secret?b", "Location : /a;...")
+	f("X-Customer: secret\x01", "X-Customer: ...")
+	f("Content-Length: 1, 2", "Content-Length: 1, 2")
 	f("X-Api-Key: secret\x01", "X-Api-Key: ...")
 	f(strings.Repeat("a", 5000), strings.Repeat("a", loggedLineMax))
 }

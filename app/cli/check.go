@@ -79,7 +79,7 @@ Exit codes: 0 the file is valid, 1 it is not, or more tenants would move than
 		},
 	}
 	configFlag(c, &file)
-	c.Flags().BoolVar(&show, "print", false, "print the effective configuration with defaults; secrets are masked, routes are comments; it is YAML 1.2, in which on and no are text")
+	c.Flags().BoolVar(&show, "print", false, "print the effective configuration with defaults; variables and what is named like a secret are masked, routes are comments; it is YAML 1.2, in which on and no are text")
 	a.addFlags(c)
 	c.Flags().BoolVarP(&strict, "warnings-fatal", "W", false, "treat warnings as errors")
 	return c

@@ -36,3 +36,14 @@ func TestExplainHidesVariablesOfLogin(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestExplainHidesHeadersOfLogin(t *testing.T) {
+	login := httptest.NewServer(http.NotFoundHandler())
+	defer login.Close()
+	file := writeConf(t, strings.Replace(goodConf, "services:", "services:\n  defaults: {forward_auth: {url: \""+login.URL+"\", cache: 30s, cache_headers: [X-Login]}}", 1))
+	var out bytes.Buffer
+	execute([]string{"explain", "GET", "http://a.example.com/", "-H", "X-Login: s3cret", "--offline", "-o", "json", "-c", file}, &out, &out)
+	if got := out.String(); strings.Contains(got, "s3cret") || !strings.Contains(got, "X-Login") {
+		t.Error(got)
+	}
+}

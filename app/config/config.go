@@ -69,8 +69,9 @@ type Config struct {
 	// the other load balancers of the installation, and the virtual address; if missing: no peers
 	Standby *standby.Config `key:"standby,restart"`
 	// Jetway also serves the Ingress and Gateway API objects of Kubernetes, see [Ingress](ingress.md); {} is enough in a pod
-	Ingress     *ingress.Settings `key:"ingress,restart"`
-	IngressBase *ingress.Base     // nil: there is no Ingress
+	Ingress      *ingress.Settings `key:"ingress,restart"`
+	IngressBase  *ingress.Base     // nil: there is no Ingress
+	LoginHeaders []string          // those in which any forward_auth expects a credential
 	// PostgreSQL keeps orders, stored tenants, usage and certificates for all load balancers, see [database](database.md); a single
 	// value is the `dsn`; if missing: only the load balancers have them.
 	// While a synchronous standby is away, `jetway status` can count a commit that only the primary has, and a stop can end with exit code 1 after

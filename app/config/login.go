@@ -29,6 +29,7 @@ func (d *decoder) checkLogins(c *Config, clusters []clusterAt) {
 		for _, name := range s.Headers {
 			d.refuseTenantHeader(f.at, name, c)
 		}
+		c.LoginHeaders = append(c.LoginHeaders, s.CacheHeaders...)
 		if s.Domain == "" {
 			continue
 		}
