@@ -22,6 +22,8 @@ import (
 type CSVFile struct {
 	// Used has the IDs that Add leaves to their former tenants. It can be nil.
 	Used UsedIDs
+	// Earlier has the IDs that each name has had in other files. It can be nil.
+	Earlier map[string][]ID
 
 	claims    map[string]string // the tenant by each host that a change has given out
 	sheet     *sheet.Editor

@@ -277,6 +277,7 @@ func TestImportFromYAMLKeepsKeys(t *testing.T) {
 		}
 	}
 	os.WriteFile(filepath.Join(cfg.StateDir, "last-tenants.yaml"), []byte("- {name: zed, id: 5}\n"), 0o600)
+	os.WriteFile(filepath.Join(cfg.StateDir, "last-tenants.csv"), []byte("name,id\nbefore-a-rename,5\n"), 0o600)
 	f("{name: zed, id: 2}", 1, 0)
 	f("{name: acme, id: 7}", 1, 0)
 	f("{name: acme, id: 1}", 0, 0)

@@ -99,7 +99,7 @@ func checkImportedIDs(c *cobra.Command, f *tenant.CSVFile, more []tenant.Entry) 
 	}
 	f.Used, _ = cfg.UsedIDs() // without them, only the warning is missing
 	if f.IsNew() {            // see countKeptKeys
-		cfg.AddSavedIDs(f.Used)
+		f.Earlier = cfg.SavedIDs()
 	}
 	for _, e := range more {
 		warnOfUsedID(c, f, e.Name, e.ID)

@@ -141,14 +141,10 @@ func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile,
 
 // countKeptKeys counts the keys of the tenants in a new file. It refuses one for which Jetway has known only other IDs.
 func countKeptKeys(keys []tenant.Key, tenants *tenant.CSVFile) (kept int, err error) {
-	earlier := map[string]tenant.ID{}
-	for id, name := range tenants.Used {
-		earlier[name] = max(earlier[name], id)
-	}
 	for _, k := range keys {
 		e := tenants.Get(k.Tenant)
-		if id := earlier[k.Tenant]; e.ID > 0 && id > 0 && tenants.Used[e.ID] != k.Tenant {
-			return 0, fmt.Errorf("tenant %s had the ID %d, and its API keys would count for the ID %d; revoke them first; nothing is imported", k.Tenant, id, e.ID)
+		if ids := tenants.Earlier[k.Tenant]; e.ID > 0 && len(ids) > 0 && !slices.Contains(ids, e.ID) {
+			return 0, fmt.Errorf("tenant %s had the ID %d, and its API keys would count for the ID %d; revoke them first; nothing is imported", k.Tenant, slices.Max(ids), e.ID)
 		}
 		if e.Name != "" {
 			kept++

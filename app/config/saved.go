@@ -97,8 +97,13 @@ func (c *Config) UsedIDs() (tenant.UsedIDs, error) {
 	return tenant.ParseUsedIDs(string(saved)), err
 }
 
-// AddSavedIDs adds what the copies of tenants files know, in any format. UsedIDs has only the highest IDs.
-func (c *Config) AddSavedIDs(to tenant.UsedIDs) {
+// SavedIDs returns the IDs that each name has in the copies of tenants files, in any format, and in UsedIDs.
+func (c *Config) SavedIDs() map[string][]tenant.ID {
+	ids := map[string][]tenant.ID{}
+	used, _ := c.UsedIDs() // the copies have most of them too
+	for id, name := range used {
+		ids[name] = append(ids[name], id)
+	}
 	all, _ := os.ReadDir(c.StateDir) // without them, there are none
 	for _, e := range all {
 		path := filepath.Join(c.StateDir, e.Name())
@@ -107,11 +112,12 @@ func (c *Config) AddSavedIDs(to tenant.UsedIDs) {
 		}
 		f, err := c.Tenants.LoadFile(path, new(tenant.PlanNumbers))
 		for i := 0; err == nil && i < len(f.Entries); i++ {
-			if e := f.Entries[i]; e.ID > 0 && to[e.ID] == "" {
-				to[e.ID] = strings.ToLower(e.Name)
+			if name, id := strings.ToLower(f.Entries[i].Name), f.Entries[i].ID; id > 0 {
+				ids[name] = append(ids[name], id)
 			}
 		}
 	}
+	return ids
 }
 
 // SaveUsedIDs adds the IDs of the tenants file, whose list can be nil, to those in the folder for state.
