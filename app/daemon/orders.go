@@ -53,6 +53,7 @@ type orderKeeper struct {
 	deletedHostsOf       *tenant.Resolver // see removeCertificatesLocked
 	unreadEdits          atomic.Pointer[error]
 	lastOutdated         atomic.Pointer[string] // the last deleted tenant that the file had
+	waitingFile          atomic.Pointer[waitingFile]
 	reviewNow            chan struct{}
 	usageEnded           chan struct{} // closed when the last usage is written
 	stopped              chan struct{} // closed when the store needs the peers no more

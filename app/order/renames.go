@@ -23,6 +23,9 @@ const askForNamesMax = 5 * time.Second
 // CatchUpOnNames learns whether names have other tenants by now. Otherwise an order, a token or a bill would be for the former one.
 func (e *Env) CatchUpOnNames(ctx context.Context, names ...string) error {
 	if !e.usesStore() {
+		if e.Directory != nil && !e.Directory.IsCached() {
+			return e.Directory.CatchUpOnFile(names)
+		}
 		return e.refreshIfChangedHands(ctx, names)
 	}
 	if err := e.Stored.CatchUp(ctx, names); err != nil {

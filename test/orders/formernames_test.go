@@ -147,6 +147,25 @@ func TestOrdersAfterNameChangedHands(t *testing.T) {
 	}
 }
 
+// TestOrderAfterNameChangedHandsInFile: the file is not loaded yet, or is held back.
+func TestOrderAfterNameChangedHandsInFile(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	a := newFleet(t, "eu").start().all[0]
+	a.WriteFile(t, "tenants.csv", "name,id\nacme,1\nrenamed,2\nstate,20\npaused,3\nmoved,4\ntraced,5\ncut0,6\ncut1,7\ncut2,8\n")
+	a.must(t, "tenants state state suspended")
+	a.expect(t, "state", "403")
+	a.expect(t, "renamed", "a")
+
+	a.WriteFile(t, "tenants.csv", "name,id\nacme,1\nrenamed,2\nstate,20\npaused,30\n") // it loses more than max_shrink allows
+	if said, err := a.command(t, "tenants", "state", "paused", "suspended"); err == nil || !strings.Contains(said+err.Error(), "to the ID 30") {
+		t.Errorf("%s, %v", said, err)
+	}
+	a.expect(t, "paused", "a")
+	a.must(t, "tenants state renamed suspended")
+	a.expect(t, "renamed", "403")
+}
+
 // TestOrderReachesPeerWithFormerTenant: only the load balancer that gets the order knows who has the name now.
 func TestOrderReachesPeerWithFormerTenant(t *testing.T) {
 	r := startRenamed(t)
