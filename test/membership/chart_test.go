@@ -131,7 +131,7 @@ func TestChart(t *testing.T) {
 		}
 	}
 	f("database: {secret: db, key: uri}\n", "dsn_file: database.dsn", "- key: uri\n", "resource-policy: keep")
-	f("daemonSet: true\nserviceMonitor: {enabled: true}\n", "hostPort: 80\n", "kind: ServiceMonitor")
+	f("daemonSet: true\nserviceMonitor: {enabled: true}\n", "hostPort: 80\n", "kind: ServiceMonitor", "honorLabels: true")
 	f("  loadbalancer: {timeouts: {drain: 1m30s}}\n  membership: {kubernetes: {namespaces: [shop, esb]}}\n", "terminationGracePeriodSeconds: 120\n", "namespace: esb\n")
 	f("    defaults: {autoscale: {driver: {kubernetes: {deployment: esb/bus}}}}\n", "name: default-jetway-scale\n  namespace: esb\n", `resourceNames: ["bus"]`)
 	f("ingress: {enabled: true}\n", "kind: IngressClass", "{name: port-443, port: 443, targetPort: 8443}", "httproutes/status")
@@ -139,6 +139,7 @@ func TestChart(t *testing.T) {
 		"pod_labels: app.kubernetes.io/name=jetway", "[nodes]", "[pods]", "[namespaces]")
 	f("  membership: {kubernetes: {namespaces: ['1001']}}\n  ingress: {namespaces: ['no']}\ningress: {enabled: true}\n", `namespace: "1001"`, `namespace: "no"`) // YAML has other types for these names
 	f("  membership: {kubernetes: {namespaces: [1001]}}\n  ingress: {namespaces: [20260101]}\ningress: {enabled: true}\n", `namespace: "1001"`, `namespace: "20260101"`)
+	f("  membership: {kubernetes: {namespaces: '*'}}\n  ingress: {namespaces: 'shop, esb'}\ningress: {enabled: true}\n", "kind: ClusterRole\nmetadata:\n  name: default-jetway\n", "routes\n  namespace: esb\n")
 	f("  ingress: {namespaces: [esb], service: edge/front}\ningress: {enabled: true}\n", "routes-services\n  namespace: edge\n")
 	f(`  ingress: {nginx_config_map: old/settings}
 ingress: {enabled: true}

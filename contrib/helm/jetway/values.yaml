@@ -4,7 +4,9 @@
 #image:
 
 # This is loadbalancer.conf, see docs/configuration.md. Helm adds your keys to these.
-# Put the values of headers in quotes, or Helm changes off to false and 1.10 to 1.1.
+# Put quotes around texts that look like something else, above all names of tenants and values
+# of headers. Or else Helm changes 007 to 7, 1.10 to 1.1, and no or off to false.
+# The chart reads ports, namespaces and Deployments here, so write these without variables.
 config:
   loadbalancer:
     name: "${HOSTNAME}"                     # the name of the pod
@@ -12,7 +14,7 @@ config:
       - {address: ":8080", public_port: 80}
       # For HTTPS, name the Secret with your certificate in "files", and add:
       #- {address: ":8443", public_port: 443, tls: {certificates: [{cert_file: tls.crt, key_file: tls.key}]}}
-    timeouts: {drain: 30s}                  # with the unit s, m or h, and without a variable
+    timeouts: {drain: 30s}                  # with the unit s, m or h, and without a space or variable
     state_dir: /tmp/state                   # ends with the pod, unless persistence is enabled
     apply_large_changes: true               # Kubernetes never delivers half of a file
   membership:
@@ -101,6 +103,7 @@ container:
 
 # Lets the Prometheus operator collect metrics. A Secret of your own then also needs the files
 # admin.crt, admin.key, admin.tokens and prometheus.token, see docs/metrics.md.
+# It replaces address, tls and token_file in config.loadbalancer.admin.
 serviceMonitor:
   enabled: false
   labels: {}

@@ -1,6 +1,6 @@
 {{- /* Jetway may see which pods belong to which Service, in the namespaces that it uses. */}}
 {{- $kubernetes := dig "membership" "kubernetes" dict .Values.config | default dict }}
-{{- $namespaces := concat (list .Release.Namespace) ($kubernetes.namespaces | default list) }}
+{{- $namespaces := concat (list .Release.Namespace) (include "jetway.list" $kubernetes.namespaces | fromJsonArray) }}
 {{- range $kubernetes.services }}
 {{- if contains "/" .name }}{{ $namespaces = append $namespaces (splitList "/" .name | first) }}{{ end }}
 {{- end }}

@@ -67,7 +67,7 @@ spec:
   controllerName: {{ $ingress.controller }}
 {{- end }}
 {{- /* The empty namespace stands for the cluster. */}}
-{{- range prepend ($ingress.namespaces | default list | uniq) "" }}
+{{- range prepend (include "jetway.list" $ingress.namespaces | fromJsonArray | uniq) "" }}
 {{- $cluster := empty . | ternary "Cluster" "" }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

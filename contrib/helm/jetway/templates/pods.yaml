@@ -8,6 +8,13 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ kindIs "float64" . | ternary (int64 .) . | toString | toYaml }}
 {{- end }}
 
+{{- /* A list of the configuration as JSON. It can be written as one value, or as a text with commas. */}}
+{{- define "jetway.list" -}}
+{{- if kindIs "string" . }}{{ regexFindAll "[^, ]+" . -1 | default list | toJson }}
+{{- else if kindIs "slice" . }}{{ toJson . }}
+{{- else }}{{ list . | compact | toJson }}{{ end }}
+{{- end }}
+
 {{- define "jetway.account" -}}
 {{ (.Values.serviceAccount).name | default .Release.Name }}
 {{- end }}

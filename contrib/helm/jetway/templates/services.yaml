@@ -48,6 +48,7 @@ spec:
   endpoints:
     - port: admin
       scheme: https
+      honorLabels: true # or else the name of this Service replaces Jetway's label "service"
       tlsConfig: {serverName: jetway, ca: {secret: {name: {{ $secret }}, key: admin.crt}}}
       authorization: {credentials: {name: {{ $secret }}, key: prometheus.token}}
 {{- end }}
