@@ -28,7 +28,9 @@ the old domain until they end, at most for the time --stay. A tenant can have on
 move in each service.
 
 Afterwards, change the configuration or the directory, so that it says the same.
-The move ends when both are done. With peers, run the command on one of them,
+The move ends when both are done; until then, it outranks a later plan. It goes
+to the domain that you name, even if a finished release has replaced that.
+With peers, run the command on one of them,
 but look at the list on each, because it counts only the requests there.
 Those that an allow_from refuses can count for the wrong domain.
 A cutover outranks a move at a load balancer that has not heard of it yet.

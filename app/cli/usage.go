@@ -42,7 +42,8 @@ is not over have no id yet.
 In CSV, the text IDs -x and '-x look the same, and invisible characters are
 written like \u200c. There is a column for each name in tenants.amounts, if a
 running load balancer gives the bill, and for each other amount that was used, so
-read these columns by their names. JavaScript and jq round IDs above 2^53 in JSON.`,
+read these columns by their names. JavaScript and jq round IDs above 2^53 in JSON.
+CSV lacks long_work_seconds.`,
 		Example: `  jetway usage
   jetway usage --from 2026-03 --to 2026-03 -o csv > march.csv
   jetway usage --from 2026-03-30 --to 2026-03-31 --tenant acme.com`,

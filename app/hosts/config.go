@@ -10,7 +10,8 @@ type Config struct {
 	// true: Jetway checks the DNS records of each host, and orders its certificate before the first visitor comes.
 	// Deleting a host's former tenant during a partition can remove the certificate of its new tenant
 	Check bool `key:"check,optional" missing:"true with proof, and for tenants in the store if there are acme and no sites"`
-	// true: a host serves only after its DNS has [proved](hosts.md#proof) that it is the tenant's
+	// true: a host serves only after its DNS has [proved](hosts.md#proof) that it is the tenant's. Keep that record: if two tenants prove a host during a partition, the winner can need it again.
+	// After a crash or partition, a tenant that gets its removed host back within about a minute can still have its proof
 	Proof bool `key:"proof"`
 	// the name to which customers point their hosts; it can have `{tenant}`
 	CNAME string `key:"cname,optional" missing:"the target of each host"`
