@@ -329,7 +329,7 @@ const missingMax = 10_000
 func (u *tenantDirectory) follow(before *tenantDirectory, stateDir string) {
 	u.writtenAt, u.missing = time.Now().UnixMilli(), map[string]tenant.ID{}
 	if info, err := os.Stat(u.cfg.TenantsFile); err == nil {
-		u.modified = info.ModTime()
+		u.modified, u.info = info.ModTime(), info
 	}
 	switch {
 	case before.list != nil && u.hash != "" && u.hash == before.hash:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"reflect"
 	"slices"
 	"sync"
@@ -64,6 +65,7 @@ type tenantDirectory struct {
 	list      *tenant.List         // tenants of a file
 	loadedAt  time.Time            // when the file was read
 	modified  time.Time            // of the file
+	info      os.FileInfo          // likewise; nil: it is unknown
 	hash      string               // of the file
 	writtenAt int64                // see tenant.List.SetWrittenAt
 	missing   map[string]tenant.ID // tenants that earlier files had, for their deletion

@@ -37,7 +37,7 @@ type Directory interface {
 	// RequireMissing returns an error unless the directory lacks a name now. It says what to do.
 	RequireMissing(ctx context.Context, name string) error
 	// CatchUpOnFile loads a tenants file that has changed. If that is held back, it refuses the names that have other tenants there.
-	CatchUpOnFile(names []string) error
+	CatchUpOnFile(names []string) (note string, _ error)
 	// FormerIDs returns the tenants that have had a name here, and that are not deleted.
 	FormerIDs(name string) []tenant.ID
 	// IsCached reports whether Jetway knows only the tenants that it has looked up.

@@ -36,6 +36,7 @@ type Op struct {
 
 	run               func(*Call) (Response, error)
 	keepsCachedTenant bool // it ends what an earlier order has begun, so it is not for the next tenant with the name
+	keepsLoadedTenant bool // the same, if the directory is a file
 }
 
 // Response is the result of an Op. It embeds a Head.
@@ -262,6 +263,13 @@ func (op *Op) catchUpOnNames(c *Call) error {
 	}
 	switch {
 	case op.Method == http.MethodGet || len(names) == 0:
+	case c.usesFile() && !op.keepsCachedTenant && !op.keepsLoadedTenant:
+		note, err := c.Directory.CatchUpOnFile(names)
+		if note != "" {
+			c.Note(note)
+		}
+		return err
+	case c.usesFile():
 	case c.usesStore() || !op.keepsCachedTenant:
 		return c.CatchUpOnNames(c, names...)
 	}

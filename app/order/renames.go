@@ -22,10 +22,11 @@ const askForNamesMax = 5 * time.Second
 
 // CatchUpOnNames learns whether names have other tenants by now. Otherwise an order, a token or a bill would be for the former one.
 func (e *Env) CatchUpOnNames(ctx context.Context, names ...string) error {
+	if e.usesFile() {
+		_, err := e.Directory.CatchUpOnFile(names)
+		return err
+	}
 	if !e.usesStore() {
-		if e.Directory != nil && !e.Directory.IsCached() {
-			return e.Directory.CatchUpOnFile(names)
-		}
 		return e.refreshIfChangedHands(ctx, names)
 	}
 	if err := e.Stored.CatchUp(ctx, names); err != nil {
@@ -33,6 +34,9 @@ func (e *Env) CatchUpOnNames(ctx context.Context, names ...string) error {
 	}
 	return nil
 }
+
+// usesFile also holds without any directory.
+func (e *Env) usesFile() bool { return !e.usesStore() && e.Directory != nil && !e.Directory.IsCached() }
 
 // refreshIfChangedHands refreshes, on all load balancers, those names that a database or service has given to other tenants.
 // While the directory fails, the cache counts.

@@ -75,6 +75,7 @@ func tenants() Kind {
 			return result, err
 		})
 	})
+	resume.keepsLoadedTenant = true
 	endCutover := func(verb, summary string, do deskOrder) *Op {
 		op := Post(path+verb, summary, func(c *Call, in *struct {
 			ofTenant

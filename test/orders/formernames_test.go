@@ -5,6 +5,8 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -152,18 +154,31 @@ func TestOrderAfterNameChangedHandsInFile(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	a := newFleet(t, "eu").start().all[0]
+	path := filepath.Join(a.Dir, "tenants.csv")
+	before, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
 	a.WriteFile(t, "tenants.csv", "name,id\nacme,1\nrenamed,2\nstate,20\npaused,3\nmoved,4\ntraced,5\ncut0,6\ncut1,7\ncut2,8\n")
+	os.Chtimes(path, before.ModTime(), before.ModTime()) // some packages give all files one time
 	a.must(t, "tenants state state suspended")
 	a.expect(t, "state", "403")
 	a.expect(t, "renamed", "a")
 
+	a.must(t, "tenants pause paused")
 	a.WriteFile(t, "tenants.csv", "name,id\nacme,1\nrenamed,2\nstate,20\npaused,30\n") // it loses more than max_shrink allows
 	if said, err := a.command(t, "tenants", "state", "paused", "suspended"); err == nil || !strings.Contains(said+err.Error(), "to the ID 30") {
 		t.Errorf("%s, %v", said, err)
 	}
+	a.must(t, "tenants resume paused --force")
 	a.expect(t, "paused", "a")
 	a.must(t, "tenants state renamed suspended")
 	a.expect(t, "renamed", "403")
+
+	a.WriteFile(t, "tenants.csv", "name,id\nacme,1\nacme,2\n")
+	if said := a.must(t, "tenants state acme suspended"); !strings.Contains(said, "has a mistake") {
+		t.Error(said)
+	}
 }
 
 // TestOrderReachesPeerWithFormerTenant: only the load balancer that gets the order knows who has the name now.
