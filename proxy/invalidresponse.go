@@ -219,7 +219,7 @@ func (a *attempt) describe(e *zerolog.Event, rule string, line []byte) *zerolog.
 	e = e.Str("domain", m.Domain).Str("member", m.ID).Str("address", a.endpoint.Address).
 		Str("path", escapeLine(a.request.pathWithoutSecrets())).Str("rule", rule)
 	if line != nil {
-		e = e.Str("line", escapeLine(hideCredential(line, a.request.head.Fields)))
+		e = e.Str("line", escapeLine(hideCredential(line, a.request.sendsHeader)))
 	}
 	return e
 }
@@ -230,16 +230,20 @@ func (r *request) pathWithoutSecrets() []byte {
 	return tenant.HideTokens(path)
 }
 
+// sendsHeader reports whether the client or a filter has set a header.
+func (r *request) sendsHeader(name string) bool {
+	return r.filters.ChangesHeader(name) || slices.ContainsFunc(r.head.Fields, func(f http1.Field) bool { return http1.SameHeader(f.Name, name) })
+}
+
 // hideCredential removes the value of a cookie or of a header such as Authorization, and the parameters of a redirect, because logs never have these.
 // Any header of the request can be a credential, unless it describes the message.
-func hideCredential(line []byte, request []http1.Field) []byte {
+func hideCredential(line []byte, isOfRequest func(name string) bool) []byte {
 	name, _, hasValue := bytes.Cut(line, []byte(":"))
 	if i := bytes.IndexByte(line, '='); i >= 0 && http1.EqualFold(bytes.TrimSpace(name), []byte("set-cookie")) {
 		return append(line[:i+1:i+1], "..."...)
 	}
 	lower := strings.ToLower(string(bytes.TrimSpace(name)))
-	isRepeated := !strings.HasPrefix(lower, "content-") && lower != "transfer-encoding" && lower != "connection" && lower != "upgrade" &&
-		slices.ContainsFunc(request, func(f http1.Field) bool { return http1.SameHeader(f.Name, lower) })
+	isRepeated := !strings.HasPrefix(lower, "content-") && lower != "transfer-encoding" && lower != "connection" && lower != "upgrade" && isOfRequest(lower)
 	if i := len(name); hasValue && (isRepeated || filter.HasCredential(lower)) {
 		return append(line[:i+1:i+1], " ..."...)
 	}

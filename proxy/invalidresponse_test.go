@@ -4,14 +4,12 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"jetway/proxy/http1"
 )
 
 func TestInvalidLogText(t *testing.T) {
 	f := func(line, want string) {
 		t.Helper()
-		if got := escapeLine(hideCredential([]byte(line), []http1.Field{{Name: []byte("x-customer")}, {Name: []byte("Content-Length")}})); got != want {
+		if got := escapeLine(hideCredential([]byte(line), func(name string) bool { return name == "x-customer" || name == "content-length" })); got != want {
 			t.Errorf("%.80q is logged as %q, want %q", line, got, want)
 		}
 	}

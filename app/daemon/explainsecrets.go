@@ -24,7 +24,7 @@ func (lb *loadBalancer) hideCredentials(v *admin.Explanation) {
 	}
 	headers, cookies := cfg.Tenants.CredentialPlaces()
 	headers = slices.Concat(headers, cfg.LoginHeaders, []string{"Authorization", "Proxy-Authorization", "X-Api-Key"})
-	allCookies := slices.ContainsFunc(v.Filters, func(f admin.ExplainedFilter) bool { return f.Key == "forward_auth" })
+	allCookies := len(cfg.LoginHeaders) > 0 || slices.ContainsFunc(v.Filters, func(f admin.ExplainedFilter) bool { return f.Key == "forward_auth" })
 	hide := func(name, value string) string {
 		switch is := func(other string) bool { return http1.SameHeader([]byte(strings.TrimSpace(name)), other) }; {
 		case is("Cookie"):

@@ -19,6 +19,9 @@ type edit struct {
 	add   bool   // the values that the header has stay before it
 }
 
+// ChangesHeader reports whether a filter has changed this header for the member.
+func (x *Exchange) ChangesHeader(name string) bool { return x.editOf(name) >= 0 }
+
 // SetHeader sets a header for the member; "" only removes it. It replaces all that the member could take for
 // this one, such as X_User for X-User. Control characters become spaces, and headers of framing are ignored.
 func (x *Exchange) SetHeader(name, value string) { x.changeHeader(name, value, false) }
