@@ -194,7 +194,9 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			if c.Name() == "set" && (c.Flags().Changed("state") || c.Flags().Changed("active")) {
 				printObstacles(c, file, args[0])
 			}
-			if active, err := c.Flags().GetBool("active"); len(edited.Removed) > 0 || reusesName || err == nil && !active {
+			state, _ := c.Flags().GetString("state")
+			restricts := c.Name() == "set" && state != "" && state != tenant.Active.String()
+			if active, err := c.Flags().GetBool("active"); len(edited.Removed) > 0 || reusesName || restricts || err == nil && !active {
 				return requireReloaded(c, file, written)
 			}
 			return requireReloading(c, file)
@@ -366,7 +368,7 @@ func tenantsSet() *cobra.Command {
 	var plan string
 	var hosts []string
 	var active bool
-	c := &cobra.Command{Use: "set NAME", SuggestFor: []string{"rename"}, Short: "Change a tenant", Long: "Changes only the values that you give. In the store, --state also ends the\nstatus and message of an earlier state. A --name that the tenant has already\ndoes not undo a rename at a peer that is away.",
+	c := &cobra.Command{Use: "set NAME", SuggestFor: []string{"rename"}, Short: "Change a tenant", Long: "Changes only the values that you give. In the store, --state also ends the\nstatus and message of an earlier state. A --name that the tenant has already\ndoes not undo a rename at a peer that is away. After another --id, say with\n\"jetway tenants orders\" whether its orders follow.",
 		Example: "  jetway tenants set acme.com --active=false\n  jetway tenants set acme.com --plan gold"}
 	c.Flags().Int64Var(&id, "id", 0, "`number` of the tenant")
 	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")

@@ -114,3 +114,25 @@ func TestOldProcessWithoutServiceIsNeverQuiet(t *testing.T) {
 		}
 	}
 }
+
+// TestFileOfStartThatPeerUses: a crash has held it back, but the orders of the peer rely on it.
+func TestFileOfStartThatPeerUses(t *testing.T) {
+	r, isCareful := newReloadFixture(t), true
+	r.components = []component{{prepare: func(c *change) (commit, abort func(), err error) {
+		isCareful = c.careful
+		return nil, nil, nil
+	}}}
+	r.write("lb.conf", strings.Replace(reloadConf, "a.example.com", "b.example.com", 1))
+	next, err := loadNext(r.current.Load())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.awaitsOrders = func() bool { return false }
+	for _, version := range []string{"another one", configVersion(next)} {
+		r.noteFallback(largeChange("it moves a host"))
+		r.peerVersions = func() []string { return []string{version} }
+		if r.filesChanged(); r.reload(causeFileChanged) != nil || isCareful != (version == "another one") {
+			t.Errorf("beside %s, a large change waits: %t", version, isCareful)
+		}
+	}
+}

@@ -218,3 +218,21 @@ func tryChangeOffline(last, next *config.Config, check func(*tenantComponent, *c
 	lb.orders.book.FilesAt.Store(last.ModifiedAt.UnixMilli())
 	return lb.tenants.tryChange(last, withFilesUnread(next), func(c *change) error { return check(lb.tenants, c) })
 }
+
+// takeFileOfPeers applies the file that a start has held back, if a peer uses the same. It is no accident then, and the orders of
+// the peers can rely on it. The caller holds r.mu.
+func (r *reloader) takeFileOfPeers() {
+	if r.comparedVersions == nil || r.peerVersions == nil {
+		return
+	}
+	for _, version := range r.peerVersions() {
+		if r.comparedVersions[version] {
+			continue
+		}
+		r.comparedVersions[version] = true
+		if next, err := loadNext(r.current.Load()); err == nil && configVersion(next) == version {
+			r.ofStart = next
+			r.files.SetOutdated(next.File)
+		}
+	}
+}

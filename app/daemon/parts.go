@@ -169,6 +169,14 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	lb.reloader.components, lb.reloader.renewKeys, lb.reloader.tenants = lb.parts, lb.renewCookieKeys, lb.tenants
 	lb.reloader.applied, lb.reloader.isAnybodyAway, lb.reloader.isUpgrading = lb.orders.Applied, lb.orders.IsAnybodyAway, lb.upgrading.Load
 	lb.reloader.neededOrders, lb.reloader.paused = lb.neededOrders, lb.orders.book.Paused
+	lb.reloader.peerVersions = func() (list []string) {
+		for _, p := range lb.mesh.Peers() {
+			if p.Connected {
+				list = append(list, p.ConfigVersion)
+			}
+		}
+		return list
+	}
 	lb.reloader.saveFilesAge = lb.orders.saveFilesAge
 	lb.reloader.awaitsOrders = func() bool { return lb.orders.Store.Waiting() }
 	lb.reloader.catchUpOrders = func() { lb.orders.Store.CatchUpSettled(context.Background()) }

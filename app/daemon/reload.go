@@ -57,8 +57,9 @@ type reloader struct {
 	paused        func() []*orders.Record
 	catchUpOrders func() // see store.Store.CatchUpSettled
 	saveFilesAge  func(stateDir string) error
-	hangup        chan struct{} // requests a reload
-	newCookieKeys chan struct{} // the peers have shared other cookie keys
+	peerVersions  func() []string // of the configurations that connected peers use
+	hangup        chan struct{}   // requests a reload
+	newCookieKeys chan struct{}   // the peers have shared other cookie keys
 
 	current     atomic.Pointer[config.Config]
 	currentHash atomic.Pointer[configHash] // see configHashes
@@ -76,8 +77,10 @@ type reloader struct {
 	awaitsPlans  *config.Config // a large change that is tried again when tenantComponent.hasMovedOn; nil: none
 	// ofStart is the file that a start after a normal stop was to apply, but that would have ended orders of the folder. Peers can have ended them, so
 	// it gets one more try, however large its change is; nil: none.
-	ofStart     *config.Config
-	loadAgainAt time.Time // zero: the last reload has not failed for a shortage
+	ofStart *config.Config
+	// comparedVersions is not nil while the process has the previous configuration from its start, see takeFileOfPeers.
+	comparedVersions map[string]bool
+	loadAgainAt      time.Time // zero: the last reload has not failed for a shortage
 
 	saving      sync.Mutex     // guards all below
 	saved       *config.Config // the copy in the folder for state
@@ -104,6 +107,7 @@ func (r *reloader) noteFallback(why error) {
 		result.OK, result.Error, result.PendingChange = true, "", why.Error()
 	}
 	r.lastResult.Store(result)
+	r.comparedVersions = map[string]bool{}
 }
 
 // Run reloads the configuration when hangup receives a request or a file has
@@ -155,13 +159,15 @@ const loadAgainPauseMax = 30 * time.Second
 func (r *reloader) filesChanged() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ofStart != nil && r.awaitsOrders() {
+	if r.takeFileOfPeers(); r.ofStart != nil && r.awaitsOrders() {
 		return false
 	}
 	if old := r.current.Load(); r.awaitsPlans != nil && r.tenants.hasMovedOn(old, r.awaitsPlans) {
 		r.files.SetOutdated(old.File)
 	}
-	return r.files.PollForChange(append(r.current.Load().AllFiles(), r.refusedFiles...)) && !time.Now().Before(r.loadAgainAt)
+	cfg := r.current.Load()
+	dir := &cfg.Tenants.Directory
+	return r.files.PollForChange(append(cfg.AllFiles(), r.refusedFiles...), dir.TenantsFile, dir.KeysFile) && !time.Now().Before(r.loadAgainAt)
 }
 
 // reload loads the configuration again. On an error, only the passwords, keys of tokens and admin tokens that have left their files end.
@@ -284,7 +290,7 @@ func (r *reloader) applyLocked(cause string, mayRepeat bool) (losses []string, e
 	}
 	r.tenants.plans.SetAwaited(nil)
 	r.current.Store(next)
-	r.refusedFiles = nil
+	r.refusedFiles, r.comparedVersions = nil, nil
 	return c.losses, nil
 }
 

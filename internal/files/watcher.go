@@ -37,12 +37,21 @@ func NewWatcher() *Watcher {
 
 // PollForChange reports whether a file has changed since the last load. It waits until
 // the files were the same in two polls, so that no half-written file is loaded.
-func (w *Watcher) PollForChange(files []string) bool {
+//
+// Commands replace the files in byRenaming as a whole, and a script can do so without a pause. So one of these also counts as finished if
+// it had changed at the last poll, and has been replaced again since.
+func (w *Watcher) PollForChange(files []string, byRenaming ...string) bool {
 	now := make(map[string]fileState, len(files))
 	differs := false
 	for _, f := range files {
 		now[f] = w.stat(f)
 		differs = differs || w.loaded[f] != now[f]
+	}
+	for _, f := range byRenaming {
+		last, has := w.lastPoll[f]
+		if has && last != w.loaded[f] && !last.missing && !now[f].missing && now[f].inode != last.inode {
+			w.lastPoll[f] = now[f]
+		}
 	}
 	steady := maps.Equal(now, w.lastPoll)
 	w.lastPoll = now

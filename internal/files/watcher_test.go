@@ -122,3 +122,24 @@ func TestStatFileSeesOtherChanges(t *testing.T) {
 	f("chmod", func() error { return os.Chmod(path, 0o640) })
 	f("cp -p", copyWithTime)
 }
+
+// TestFileThatIsReplacedAgainAndAgain: it must not wait for a pause. One that grows must.
+func TestFileThatIsReplacedAgainAndAgain(t *testing.T) {
+	f := func(file string, next func(*fileState), want ...bool) {
+		t.Helper()
+		var state fileState
+		w := NewWatcher()
+		w.stat = func(string) fileState { return state }
+		w.RecordBeforeLoad([]string{file})
+		w.PollForChange([]string{file}, "tenants")
+		for i, want := range want {
+			if next(&state); w.PollForChange([]string{file}, "tenants") != want {
+				t.Errorf("%s, poll %d: want %t", file, i, want)
+			}
+		}
+	}
+	replace := func(s *fileState) { s.inode++ }
+	f("tenants", replace, false, true, true)
+	f("conf", replace, false, false, false)
+	f("tenants", func(s *fileState) { s.inode, s.size = 1, s.size+1 }, false, false, false)
+}
