@@ -90,7 +90,7 @@ func (f fault) info() (i faultInfo) {
 		return i
 	}
 	return [faultCount]faultInfo{
-		badPath:              {400, "bad_path", "The request path is ambiguous: it contains dot segments, encoded slashes or backslashes, or invalid escapes. Or members could take the request for one of another rule.", traits{}},
+		badPath:              {400, "bad_path", "The request path is ambiguous: it contains dot segments, encoded slashes or backslashes, or invalid escapes. Or members could take the request for one of another rule, as with a repeated header.", traits{}},
 		ambiguousTenant:      {400, "ambiguous_tenant", "The request names its tenant more than once, or in a way that not all servers understand.", traits{}},
 		bodyTooLarge:         {413, "body_too_large", "The body is too large.", traits{}},
 		headerTimeout:        {408, "header_timeout", "The request headers arrived too slowly.", traits{}},

@@ -24,7 +24,9 @@ type Settings struct {
 	Classes []string `key:"classes" is:"name"`
 	// where Jetway reads objects; empty: in all namespaces. While Jetway lacks the rights for one that exists, a start keeps the saved routes of all, and warns
 	Namespaces []string `key:"namespaces" is:"name"`
-	// false: only Ingress objects
+	// false: only Ingress objects. Unlike in the specification: `backendRequest` ends with the headers of the response; the first of two conflicting listeners
+	// wins; an HTTPRoute and a GRPCRoute can share a host; `attachedRoutes` can count a refused route; `OverlappingTLSConfig` is never set; gRPC without TLS at a configured listener needs its `http2: always`.
+	// If a CRD is deleted while Jetway is cut off, its objects stay until a restart, with a warning
 	GatewayAPI bool `key:"gateway_api" default:"true"`
 	// the Service in front of Jetway, as NAME or NAMESPACE/NAME; its address is written into the status of objects; empty: none
 	Service string `key:"service"`

@@ -50,7 +50,7 @@ type Config struct {
 	// HTTPS, unless the member has sent its own, or Jetway refuses the request before it knows the service; 0s: not sent
 	HSTS HSTS `key:"hsts" is:"age"`
 	// `NAME: value`, set in all responses (in Jetway's errors, only `Strict-Transport-Security`), in place of the headers with these names; `""` only removes
-	// them; no placeholders, and not in 103 or trailers; the cache still adds `Cache-Status` to a miss; only its hits get a `Date` that a member has left out.
+	// them; not `Set-Cookie`, no placeholders, and not in 103 or trailers; the cache still adds `Cache-Status` to a miss; only its hits get a `Date` that a member has left out.
 	// `Cache-Control: private` also removes a member's `X-Accel-Expires`, `Surrogate-Control` and the like, which caches in front would prefer; `no-store` does not
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also

@@ -46,7 +46,8 @@ type Match struct {
 	Plans []string `key:"plans,optional" is:"name"`
 	// the method is one of these; empty: any
 	Methods []string `key:"methods,optional" is:"method"`
-	// `NAME: value`; the request has all these headers, with exactly these values; `Host`, `Upgrade` and others that Jetway follows count in each spelling. An own host does not meet the `Host` of its target, so guard a tenant by `plans`
+	// `NAME: value`; the request has all these headers, with exactly these values; `Host`, `Upgrade` and others that Jetway follows count in each spelling. An own host does not meet the `Host` of its target, so guard a tenant by `plans`.
+	// `X-Tenant-Name` is what a trusted proxy has sent, also in a placeholder, and not the tenant that Jetway finds. `X-Real-IP` is missing beside `X-Forwarded-For`, so use `allow_from`
 	Headers map[string]string `key:"headers,optional" is:"header conditions"`
 	// `NAME: value`; the query has all these parameters, with exactly these values
 	Query map[string]string `key:"query_params,optional" is:"query conditions"`
