@@ -261,6 +261,9 @@ func (r *reloader) applyLocked(cause string, mayRepeat bool) (losses []string, e
 	old := r.current.Load()
 	ofStart := r.ofStart
 	r.awaitsPlans, r.ofStart = nil, nil
+	if ofStart == nil { // the file can be another one by now
+		clear(r.comparedVersions)
+	}
 	r.refusedFiles = append(config.FilesNamedIn(old.File), config.VariablesFile(old.File))
 	r.files.RecordBeforeLoad(append(old.AllFiles(), r.refusedFiles...))
 	next, err := loadNext(old)

@@ -87,6 +87,8 @@ func replace(path string, perm fs.FileMode, modified time.Time, durable bool, wr
 		if err = os.Chtimes(f.Name(), time.Time{}, modified); err != nil {
 			return err
 		}
+	} else if info, err := os.Stat(f.Name()); durable && err == nil && info.ModTime().Nanosecond() > 0 {
+		os.Chtimes(f.Name(), time.Time{}, info.ModTime().Add(-1)) // for fileState.isFinished, because the clock of files is coarse
 	}
 	if err = os.Rename(f.Name(), path); errors.Is(err, syscall.EBUSY) {
 		return fmt.Errorf("%w; if this one file is mounted, mount its folder instead", err)

@@ -22,6 +22,11 @@ type fileState struct {
 	missing bool
 }
 
+// isFinished reports whether something has followed the last write, as a rename does. A write gives both times one value.
+func (s fileState) isFinished() bool {
+	return s.size > 0 && s.touched != 0 && s.touched != s.changed.UnixNano()
+}
+
 // Watcher finds out whether files have changed since they were loaded. It is
 // not safe for concurrent use.
 type Watcher struct {
@@ -38,8 +43,8 @@ func NewWatcher() *Watcher {
 // PollForChange reports whether a file has changed since the last load. It waits until
 // the files were the same in two polls, so that no half-written file is loaded.
 //
-// Commands replace the files in byRenaming as a whole, and a script can do so without a pause. So one of these also counts as finished if
-// it had changed at the last poll, and has been replaced again since.
+// Commands replace the files in byRenaming as a whole, and a script can do so without a pause. So one of these need not be the same if
+// it had changed at the last poll, and a finished file has replaced it since.
 func (w *Watcher) PollForChange(files []string, byRenaming ...string) bool {
 	now := make(map[string]fileState, len(files))
 	differs := false
@@ -49,7 +54,7 @@ func (w *Watcher) PollForChange(files []string, byRenaming ...string) bool {
 	}
 	for _, f := range byRenaming {
 		last, has := w.lastPoll[f]
-		if has && last != w.loaded[f] && !last.missing && !now[f].missing && now[f].inode != last.inode {
+		if has && last != w.loaded[f] && now[f].isFinished() && now[f].inode != last.inode {
 			w.lastPoll[f] = now[f]
 		}
 	}
@@ -63,11 +68,11 @@ func (w *Watcher) Changed(files []string) bool {
 	return slices.ContainsFunc(files, func(f string) bool { return w.loaded[f] != w.stat(f) })
 }
 
-// Overwritten returns the files that have changed in place since the last load. Unlike one that was renamed to its name, such a file can be unfinished.
+// Overwritten returns the files that have been written since the last load under their own names. Unlike one that was renamed to it, such a file can be unfinished.
 func (w *Watcher) Overwritten(files []string) []string {
 	return slices.DeleteFunc(slices.Clone(files), func(f string) bool {
 		now := w.stat(f)
-		return now == w.loaded[f] || now.inode != w.loaded[f].inode
+		return now == w.loaded[f] || now.inode != w.loaded[f].inode && now.isFinished()
 	})
 }
 

@@ -138,8 +138,21 @@ func TestFileThatIsReplacedAgainAndAgain(t *testing.T) {
 			}
 		}
 	}
-	replace := func(s *fileState) { s.inode++ }
+	replace := func(s *fileState) { s.inode, s.size, s.changed, s.touched = s.inode+1, 1, time.Unix(0, 1), 2 }
+	f("tenants", func(s *fileState) { replace(s); s.touched = 1 }, false, false, false) // an editor writes a new file
 	f("tenants", replace, false, true, true)
 	f("conf", replace, false, false, false)
 	f("tenants", func(s *fileState) { s.inode, s.size = 1, s.size+1 }, false, false, false)
+}
+
+func TestNewFileCanBeUnfinished(t *testing.T) {
+	path, w := filepath.Join(t.TempDir(), "a"), NewWatcher()
+	all := []string{path}
+	w.RecordBeforeLoad(all)
+	if err := os.WriteFile(path, []byte("half"), 0o600); err != nil || len(w.Overwritten(all)) != 1 {
+		t.Errorf("a file that was just written counts as finished: %v", err)
+	}
+	if err := ReplaceText(path, 0o600, time.Time{}, "whole"); err != nil || len(w.Overwritten(all)) != 0 {
+		t.Errorf("a replaced file must rest: %v", err)
+	}
 }
