@@ -194,8 +194,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			if c.Name() == "set" && (c.Flags().Changed("state") || c.Flags().Changed("active")) {
 				printObstacles(c, file, args[0])
 			}
-			state, _ := c.Flags().GetString("state")
-			restricts := c.Name() == "set" && state != "" && state != tenant.Active.String()
+			restricts := c.Name() == "set" && c.Flags().Changed("state") && c.Flag("state").Value.String() != tenant.Active.String()
 			if active, err := c.Flags().GetBool("active"); len(edited.Removed) > 0 || reusesName || restricts || err == nil && !active {
 				return requireReloaded(c, file, written)
 			}

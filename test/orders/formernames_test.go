@@ -181,6 +181,17 @@ func TestOrderAfterNameChangedHandsInFile(t *testing.T) {
 	}
 }
 
+// TestSuspensionInFileWaits: the next change could be held back, and the suspension with it.
+func TestSuspensionInFileWaits(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	a := newFleet(t, "eu").start().all[0]
+	a.edit(t, "tenants.csv", "name,id,plan\n", "name,id,plan,state\n")
+	a.edit(t, "loadbalancer.conf", "{file: tenants.csv}", "{file: tenants.csv, state_column: state}")
+	a.must(t, "tenants set acme --state suspended")
+	a.expect(t, "acme", "403")
+}
+
 // TestOrderReachesPeerWithFormerTenant: only the load balancer that gets the order knows who has the name now.
 func TestOrderReachesPeerWithFormerTenant(t *testing.T) {
 	r := startRenamed(t)
