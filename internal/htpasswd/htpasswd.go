@@ -79,6 +79,12 @@ func Usable(content string) (usable string, ignored []error, err error) {
 	if !hasUsers && ignored != nil {
 		return "", nil, ignored[0]
 	}
+	for _, l := range lines {
+		if plain := inHeader(l.name); plain != l.name && seen[plain] {
+			locked[l.name] = true
+			ignored = append(ignored, problem.New(fmt.Sprintf("has the user %s in line %d, who cannot log in, because members would read %s", text.Quote(l.name), l.number, text.Quote(plain)), "another name"))
+		}
+	}
 	var b strings.Builder
 	number := 1
 	for _, l := range lines {
@@ -88,6 +94,17 @@ func Usable(content string) (usable string, ignored []error, err error) {
 		}
 	}
 	return b.String(), ignored, nil
+}
+
+// inHeader returns a name as a member reads it.
+func inHeader(name string) string {
+	b := []byte(name)
+	for i, c := range b {
+		if c < ' ' || c == 0x7f {
+			b[i] = ' '
+		}
+	}
+	return strings.Trim(string(b), " ")
 }
 
 // Remaining returns the lines of a usable file whose users an earlier one has too.

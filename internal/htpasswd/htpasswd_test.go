@@ -43,7 +43,7 @@ func TestMistakes(t *testing.T) {
 func TestUnusableLine(t *testing.T) {
 	const hash = ":{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI=\n"
 	for lines, want := range map[string]string{"bob:s3cret\n": `line 2, so "bob"`, "s3cret\n": "in line 2", hash: "in line 2", "bob" + hash + "bob" + hash: `"bob" again in line 3`,
-		"bob" + hash + "bob:!\n": `line 3, so "bob"`, "bob:!\n" + "bob" + hash: `line 2, so "bob"`} {
+		"bob" + hash + "bob:!\n": `line 3, so "bob"`, "bob:!\n" + "bob" + hash: `line 2, so "bob"`, "ann " + hash: `would read "ann"`} {
 		var u Users
 		usable, ignored, err := Usable("ann" + hash + lines + "cat" + hash)
 		if got := fmt.Sprint(ignored); err != nil || u.Add(usable) != nil || !strings.Contains(got, want) || strings.Contains(got, "s3cret") {
