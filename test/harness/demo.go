@@ -26,6 +26,19 @@ type Demo struct {
 // stops when the test ends.
 func StartDemo(t testing.TB) *Demo {
 	t.Helper()
+	d, said := tryDemo(t)
+	if d == nil && strings.Contains(said, "address already in use") { // the load balancers of other tests take the default admin address
+		d, said = tryDemo(t)
+	}
+	if d == nil {
+		t.Fatalf("the demo did not start:\n%s", said)
+	}
+	return d
+}
+
+// tryDemo returns the output of a demo that has not started.
+func tryDemo(t testing.TB) (_ *Demo, output string) {
+	t.Helper()
 	AwaitRoom(t)
 	cmd := exec.Command(Binary(t), "demo")
 	cmd.Dir = t.TempDir()
@@ -78,7 +91,7 @@ func StartDemo(t testing.TB) *Demo {
 	}
 	if len(d.Admin) != 2 {
 		cmd.Wait() // for all of errs
-		t.Fatalf("the demo did not start:\n%s%s", &said, &errs)
+		return nil, said.String() + errs.String()
 	}
-	return d
+	return d, ""
 }
