@@ -67,7 +67,8 @@ type ClusterConfig struct {
 	MemberScheme Scheme `key:"member_scheme" words:"auto,same,http,https" default:"auto"`
 	// HTTP version that members speak; `h2` is HTTP/2, which [gRPC](https.md#grpc) needs. If a firewall silently forgets such a connection, its requests wait for about 20 s.
 	// With `h2`, a response gets 64 KiB for each round trip, so about 1 MB/s from a member that is 50 ms away. Many requests share a connection, so use `http/1.1` for Tomcat:
-	// it runs only 20 of them at once (`maxConcurrentStreamExecution`), and ends all if some clients leave (`overheadResetFactor`). WebSocket to a member with only HTTP/2 needs RFC 8441
+	// it runs only 20 of them at once (`maxConcurrentStreamExecution`), and ends all if some clients leave (`overheadResetFactor`). WebSocket to a member with only HTTP/2 needs RFC 8441.
+	// A stream that the only member refuses is sent again for up to a minute, whatever `retry` says
 	MemberProtocol MemberProtocol `key:"member_protocol" words:"http/1.1,h2" default:"http/1.1"`
 	// TLS between Jetway and members; this does not switch it on, see `member_scheme`; a `unix:` member gets it only with `member_scheme: https`. A new certificate counts at once, even if it is not valid yet.
 	// Services that share a domain share its health, so a wrong CA in one ejects members for all
@@ -76,7 +77,7 @@ type ClusterConfig struct {
 	// Set it too if members respond without reading a request's body, and then take that for the next request, as Python's http.server does. After
 	// a GET, HEAD, DELETE, OPTIONS or TRACE with a body, Jetway asks the member to close, unless it has asked for NTLM or Negotiate before; so the first such login can fail,
 	// and a member that does not read the body can cut its own response. A 408 on a kept connection reaches the client. If a host name has one IPv4 address that fails,
-	// Jetway tries its IPv6 address, and a busy connection to that stays when it changes
+	// Jetway tries its IPv6 address, and a busy connection to that stays when it changes. After a reboot of a member, each kept connection can cost a POST
 	NoKeepAlive bool `key:"member_keep_alive" words:"true,false"`
 	// Jetway receives a request body without a length completely, and sends it with Content-Length, as uWSGI needs it; such a
 	// body above this size gets 413; 0B: it passes on the body as it arrives

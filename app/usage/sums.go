@@ -321,7 +321,7 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 		delete(peers, a.Node)
 	}
 	for _, node := range slices.Sorted(maps.Keys(peers)) {
-		r.Missing = append(r.Missing, Missing{node, "it was a peer; start it if you can, and see \"jetway peers forget --help\" for how it hands its usage over; if it is gone for good, remove " + strings.Join(peers[node], " and ") +
+		r.Missing = append(r.Missing, Missing{node, "it was a peer; start it if you can, or add its address if it runs, and see \"jetway peers forget --help\" for how it hands its usage over; if it is gone for good, remove " + strings.Join(peers[node], " and ") +
 			"; bills then lack its usage without a warning" + includedOf(node, answers)})
 	}
 	r.setSums(sums, &q, h)

@@ -34,7 +34,7 @@ type ForwardAuth struct {
 	CAFile string `key:"ca_file,optional" is:"file" check:"certificates" missing:"the system's CAs"`
 	// headers of its response that members get; Jetway always removes the client's headers with these names. Several lines of one header become one, with commas
 	Headers []string `key:"headers,optional" is:"name"`
-	// header of its response that names the tenant
+	// header of its response that names the tenant; unlike in a token, the group `/acme` is not `acme`
 	TenantHeader string `key:"tenant_header,optional" is:"header field"`
 	// where browsers are sent after a 401, such as `/oauth2/start?rd={url}`; `{url}` is the address that they wanted. At an own host whose target has a path, the login service must be below that path too
 	SignIn string `key:"sign_in,optional" query:"named"`
