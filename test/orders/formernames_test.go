@@ -167,10 +167,21 @@ func TestOrderAfterNameChangedHandsInFile(t *testing.T) {
 
 	a.must(t, "tenants pause paused")
 	a.WriteFile(t, "tenants.csv", "name,id\nacme,1\nrenamed,2\nstate,20\npaused,30\n") // it loses more than max_shrink allows
-	if said, err := a.command(t, "tenants", "state", "paused", "suspended"); err == nil || !strings.Contains(said+err.Error(), "to the ID 30") {
-		t.Errorf("%s, %v", said, err)
+	wantRefusal := func(name, id string) {
+		t.Helper()
+		if said, err := a.command(t, "tenants", "state", name, "suspended"); err == nil || !strings.Contains(said+err.Error(), "to the ID "+id) {
+			t.Errorf("%s, %v", said, err)
+		}
 	}
+	wantRefusal("paused", "30")
 	a.must(t, "tenants resume paused --force")
+	harness.Eventually(t, "the file in use is saved", func() bool {
+		saved, _ := os.ReadFile(filepath.Join(a.state(), "last-tenants.csv"))
+		return strings.Contains(string(saved), "renamed")
+	})
+	a.Kill()
+	a.restart(t)
+	wantRefusal("paused", "30")
 	a.expect(t, "paused", "a")
 	a.must(t, "tenants state renamed suspended")
 	a.expect(t, "renamed", "403")
@@ -179,6 +190,11 @@ func TestOrderAfterNameChangedHandsInFile(t *testing.T) {
 	if said := a.must(t, "tenants state acme suspended"); !strings.Contains(said, "has a mistake") {
 		t.Error(said)
 	}
+
+	a.WriteFile(t, "other.csv", "name,id\nacme,40\n")
+	conf, _ := os.ReadFile(filepath.Join(a.Dir, "loadbalancer.conf"))
+	a.WriteFile(t, "loadbalancer.conf", strings.Replace(string(conf), "tenants.csv", "other.csv", 1)+"mistake: true\n")
+	wantRefusal("acme", "40")
 }
 
 // TestSuspensionInFileWaits: the next change could be held back, and the suspension with it.
