@@ -105,11 +105,11 @@ func (r *reloader) catchUp() error {
 // How long a file must be unchanged, and how often catchUp waits for that.
 const restTime, restsMax = time.Second, 5
 
-// missingRestLocked returns how much longer changed files must rest. The first half of one can be valid, and lack a login or
+// missingRestLocked returns how much longer changed files must rest. The first half of one can be valid, and lack a login, users or
 // tenants. Commands replace the tenants file by renaming, and need not wait.
 func (r *reloader) missingRestLocked() (wait time.Duration) {
 	cfg := r.current.Load()
-	unsure := r.files.Overwritten([]string{cfg.Tenants.Directory.TenantsFile, cfg.Tenants.Directory.KeysFile})
+	unsure := r.files.Overwritten(cfg.AllFiles())
 	if r.files.Changed([]string{cfg.File}) { // editors move the old file away, and then write a new one
 		unsure = append(unsure, cfg.File)
 	}
