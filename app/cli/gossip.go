@@ -28,11 +28,12 @@ keys of all nodes: every Jetway, every "jetway member" and every Serf agent.
 Each step checks the result on every node. Run them all at one load balancer:
 simultaneous steps at two can split the pool.
 
-Then put the new key into the key files, because nodes read them when they
-start. Jetway and "jetway member" with a state_dir remember the new key; a Serf
+Then replace the old key by the new one in the key files, because nodes read them
+when they start. Jetway and "jetway member" with a state_dir remember the new key; a Serf
 agent does so only with -keyring-file. If some nodes are down, wait a day
 between use and remove: they still need the old key, or the new one in their
-files.`
+files. One that returns with the old key lets its holders into the whole pool,
+so repeat remove then.`
 	keys.Example = "  jetway gossip keys list"
 	c := commandGroup("gossip", "Manage the gossip pool", keys)
 	c.Example = "  jetway gossip keys list"

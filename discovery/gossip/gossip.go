@@ -53,7 +53,7 @@ type Config struct {
 	// the address that other nodes connect to; empty: bind, or for 0.0.0.0 a private address of this machine, which can be the virtual one
 	Advertise string `key:"advertise,restart" is:"IP:port"`
 	// at least two addresses of load balancers or members; the own one may be among them. Plain Serf agents do not join again after all load balancers
-	// have left, so one with a new `state_dir` needs the address of one of them
+	// have left, so one with a new `state_dir` needs the address of one of them. `jetway member` can take 20 s to find it
 	Join []string `key:"join" is:"host:port"`
 	// finds other nodes in the same network by multicast, like `serf agent -discover NAME`; up to 50 letters, digits, -
 	// and _; empty: off

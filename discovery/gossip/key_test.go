@@ -416,3 +416,22 @@ func TestOtherNodeCannotSaveKeys(t *testing.T) {
 		}
 	})
 }
+
+// TestNewKeyAppendedToFile: the removed one does not come back, by a reload or by a start.
+func TestNewKeyAppendedToFile(t *testing.T) {
+	for _, reloads := range []bool{true, false} {
+		old, dir, next := NewSharedKey(), t.TempDir(), bytes.Repeat([]byte{7}, 32)
+		file := writeKey(t, old, 0o600)
+		k, _ := newKeyring(file, dir, zerolog.Nop())
+		err := errors.Join(k.use([][]byte{next}), k.save(), os.WriteFile(file, []byte(old+"\n"+EncodeKey(next)+"\n"), 0o600))
+		if reloads {
+			err = errors.Join(err, k.reload(), k.save())
+		}
+		restarted, _ := newKeyring(file, dir, zerolog.Nop())
+		for _, k := range []*keyring{k, restarted} {
+			if keys := k.ring.GetKeys(); err != nil || len(keys) != 1 || !bytes.Equal(keys[0], next) {
+				t.Errorf("with a reload: %t; %d keys, %v", reloads, len(keys), err)
+			}
+		}
+	}
+}

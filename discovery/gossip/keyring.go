@@ -61,6 +61,11 @@ func newKeyring(file, stateDir string, log zerolog.Logger) (*keyring, error) {
 		newer, bad := [][]byte(nil), err
 		if err == nil {
 			newer, bad = parseStoredKeys(text, k.keyFileHash)
+			if sum := storedFileSum(text); bad == nil && newer == nil {
+				if pool, _ := parseStoredKeys(text, sum); k.stillHasRemoved(keys, pool, sum) {
+					newer = pool
+				}
+			}
 		}
 		if k.damaged = bad != nil && !os.IsNotExist(bad); k.damaged {
 			log.Warn().Str("file", k.storedPath).Err(bad).Msg("cannot use the gossip keys stored in state_dir; using key_file")
@@ -94,9 +99,23 @@ func (k *keyring) reload() error {
 	if sum == k.keyFileHash {
 		return nil
 	}
-	k.keyFileHash = sum
+	before := k.keyFileHash
+	if k.keyFileHash = sum; k.stillHasRemoved(keys, k.ring.GetKeys(), before) {
+		return nil
+	}
 	k.log.Info().Str("key", Fingerprint(keys[0])).Int("keys", len(keys)).Msg("key_file changed; using its gossip keys")
 	return k.use(keys)
+}
+
+// stillHasRemoved reports, and logs, whether the keys of the pool have only been added to the last key file, although a rotation has
+// removed all of that one.
+func (k *keyring) stillHasRemoved(inFile, pool [][]byte, lastFileSum string) bool {
+	rest := slices.DeleteFunc(slices.Clone(inFile), func(key []byte) bool { return hasKey(pool, key) })
+	if len(rest) == 0 || len(rest) == len(inFile) || hashKeys(rest) != lastFileSum {
+		return false
+	}
+	k.log.Warn().Str("key", Fingerprint(rest[0])).Str("key_file", k.keyFile).Msg("key_file still has a gossip key that was removed; delete its line")
+	return true
 }
 
 // catchUp takes the keys that another process has stored since newKeyring. In an upgrade, that one has been in the pool until now.
