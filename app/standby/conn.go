@@ -240,7 +240,7 @@ func (m *Mesh) register(c *conn, theirs *hello, address string) (*peer, error) {
 func (m *Mesh) forgetRestartedLocked(p *peer) {
 	for node, q := range m.peers {
 		switch {
-		case q == p || q.name != p.name || q.host != p.host:
+		case q == p || q.name != p.name || q.host != p.host && StableNode(node) != StableNode(p.nodeID): // a machine can dial from another address
 		case q.conn == nil:
 			delete(m.peers, node)
 		case p.conn == nil:
