@@ -30,3 +30,11 @@ func TestRemoveOwnPath(t *testing.T) {
 		}
 	}
 }
+
+func TestRedirectToHTTPSDropsLastDot(t *testing.T) {
+	r := new(request)
+	r.head.RawHost = []byte("app.test.:80")
+	if got := string(r.appendHTTPSOrigin(nil, 443)); got != "https://app.test" {
+		t.Error(got)
+	}
+}

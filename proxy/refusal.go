@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"net/http"
@@ -163,7 +164,7 @@ func (r *request) appendRateLimitHeaders(b []byte) []byte {
 // port.
 func (r *request) appendHTTPSOrigin(b []byte, port uint16) []byte {
 	host, _ := splitPort(r.head.RawHost)
-	b = append(append(b, "https://"...), host...)
+	b = append(append(b, "https://"...), bytes.TrimSuffix(host, []byte("."))...) // TLS has no names with a last dot
 	if port != 443 {
 		b = strconv.AppendUint(append(b, ':'), uint64(port), 10)
 	}
