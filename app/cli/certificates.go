@@ -20,7 +20,7 @@ func certificatesCommand() *cobra.Command {
 	c.Long = `Shows all certificates that clients get: those from files, and those that Jetway
 orders by itself (section acme).
 
-  valid    clients can use it
+  valid    it has not expired; "jetway status" warns if it has not begun
   missing  the authority has not issued it yet; clients get a self-signed one
   overdue  should have been renewed long ago; LAST ERROR says why it was not
   expired  clients refuse it

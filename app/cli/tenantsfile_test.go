@@ -310,3 +310,15 @@ func TestEndOfSuspension(t *testing.T) {
 	f(0, "set", "acme", "--state", "")
 	f(0, "set", "acme", "--state", "active")
 }
+
+func TestRemoveTakesTextID(t *testing.T) {
+	const uuid = "0b0e6f5c-6d0e-4c5a-9a37-6f1b8e2d4c11"
+	var e tenant.Entry
+	e.SetID(uuid)
+	for word, want := range map[string]string{"042": "42", uuid: fmt.Sprint(int64(e.Key()))} {
+		c := tenantsRemove()
+		if useValueGrammar(c, io.Discard); c.Flags().Set("id", word) != nil || !strings.HasSuffix(deletionPath(c, "acme"), "?id="+want) {
+			t.Errorf("--id %s gives %s", word, deletionPath(c, "acme"))
+		}
+	}
+}

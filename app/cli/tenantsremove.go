@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -33,8 +34,8 @@ it is refused. Scripts should give --id: by the name alone, Jetway deletes the
 tenant that it has last seen with it, even if that one is only renamed. One
 that a deletion has spared always needs --id.`,
 		Example: "  jetway tenants remove acme.com\n  jetway tenants remove acme.com --id 42"}
-	var id int64
-	c.Flags().Int64Var(&id, "id", 0, "delete only the tenant with this `number`, also if an editor has removed its line")
+	var id idFlag
+	c.Flags().Var(&id, "id", "delete only the tenant with this `ID`, also if an editor has removed its line")
 	editsTenants(c, func(c *cobra.Command, args []string) error {
 		if c.Flags().Changed("id") && id <= 0 {
 			return fmt.Errorf("--id is %d; expected the ID of the tenant, from 1", id)
@@ -99,8 +100,25 @@ func deleteThroughAPI(c *cobra.Command, cl *client, name string) error {
 }
 
 func deletionPath(c *cobra.Command, name string) string {
-	if id, _ := c.Flags().GetInt64("id"); id != 0 {
-		return fmt.Sprintf("%s?id=%d", tenantPath(name), id)
+	if f := c.Flag("id"); f != nil && f.Changed {
+		return tenantPath(name) + "?id=" + f.Value.String()
 	}
 	return tenantPath(name)
 }
+
+// idFlag is the ID of a tenant. For a text such as a UUID, it is the derived number.
+type idFlag int64
+
+func (f *idFlag) Set(word string) error {
+	if n, err := strconv.ParseInt(strings.TrimSpace(word), 10, 64); err == nil {
+		*f = idFlag(n)
+	} else if word != "" && tenant.ValidTextID(word) {
+		*f = idFlag((&tenant.Entry{TextID: word}).Key())
+	} else {
+		return errors.New("expected the ID of the tenant")
+	}
+	return nil
+}
+
+func (f *idFlag) String() string { return strconv.FormatInt(int64(*f), 10) }
+func (f *idFlag) Type() string   { return "int64" }

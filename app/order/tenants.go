@@ -188,7 +188,11 @@ func checkOrder(c *Call, verb string, o *orders.Order, f *tenant.Found) error {
 	case !t.Tenants().NamesMatter():
 		return ErrNoDirectory
 	case f.Outcome == tenant.Unknown && t.Tenants().HasDirectory() && !slices.ContainsFunc(t.RoutesOf(f), func(r balancer.TenantRoute) bool { return r.By == balancer.ByName }):
-		return c.maybeElsewhere(fmt.Errorf("tenant %s is not in the directory", text.Quote(o.Tenant)))
+		err := fmt.Errorf("tenant %s is not in the directory", text.Quote(o.Tenant))
+		if c.Directory != nil && c.Directory.IsCached() {
+			err = fmt.Errorf("%w; if it is new, run jetway tenants refresh first", err)
+		}
+		return c.maybeElsewhere(err)
 	}
 	return nil
 }

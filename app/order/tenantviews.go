@@ -221,7 +221,7 @@ wins even if that one has, so find out first where the data is.`,
 They load a changed tenants file. It fails if one of them could not. Its own hosts
 and API keys are looked up at their next use; if that fails, a key gets 503, and
 so does an issuer's ID. With acme, Jetway then checks the hosts.
-Orders follow a rename about 5 seconds after Jetway has seen the new name. Until
+Orders follow a rename about 5 seconds after Jetway has looked up both names. Until
 then, they also count for the next tenant with the old one.
 
 Replace a tenants file by renaming a whole one. If you move the old one away
