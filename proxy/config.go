@@ -154,7 +154,7 @@ type Timeouts struct {
 	// member answers one of HTTP/2 with 2xx, the client gets 502, but log and bill have 2xx
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
 	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade.
-	// A stop closes idle connections at once, so take Jetway out of a load balancer in front first. In an upgrade they stay for this time, and a request
+	// A stop closes idle connections at once, so take Jetway out of a load balancer in front first. In an upgrade they stay for this time (not at `admin.address`), and a request
 	// that begins on one gets it again. A request that is cut off gets no response, so a client such as curl can repeat it
 	Drain time.Duration `key:"drain" default:"30s"`
 }

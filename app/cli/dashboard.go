@@ -21,7 +21,9 @@ you in without a token. It works once and for 5 minutes, so do not share it.
 
 This login can change nothing. At admin.host, the dashboard needs a token instead.
 A proxy that puts admin.address below a path must add that path to the cookie.
-One with its own login must not pass its Authorization header on.`,
+One with its own login must not pass its Authorization header on.
+It must send the Host of admin.address, and speak HTTPS to browsers, or logins
+fail. From this machine, its clients can read all that needs no token here.`,
 		Example: "  jetway dashboard",
 		Args:    noArguments,
 	}
