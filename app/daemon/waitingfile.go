@@ -13,11 +13,12 @@ import (
 
 // This file keeps an order from the former tenant of a name, while a tenants file with its next one is not loaded yet.
 
-// waitingFile is what differs between the tenants file that the configuration on the disk names, and the list in use.
+// waitingFile is what differs between the tenants files on the disk and the list in use.
 type waitingFile struct {
-	path, stamp string               // of the configuration, the list in use and the file
-	otherIDs    map[string]tenant.ID // of the names that both have
-	hasMistake  bool
+	otherPath  string               // of the one that a changed configuration names; empty: it names no other
+	stamp      string               // of all these files, and the list
+	otherIDs   map[string]tenant.ID // of the names that both have
+	hasMistake bool
 }
 
 // CatchUpOnFile implements order.Directory.
@@ -31,15 +32,15 @@ func (k *orderKeeper) CatchUpOnFile(names []string) (note string, _ error) {
 		return "", nil
 	}
 	w := k.readWaitingFile()
-	if w.hasMistake {
-		return "the tenants file has a mistake, so this counts for whoever had the name before that change; see jetway status", nil
-	}
 	for _, name := range names {
 		name = strings.ToLower(name)
 		if id := w.otherIDs[name]; id != 0 {
-			return "", k.refusal(http.StatusConflict, "tenants file %q gives the name %s to the ID %d, but %s has not loaded that, and has the ID %d under it; run jetway reload first",
-				w.path, name, id.Public(), k.Name, k.whoHas(name).ID.Public())
+			return "", k.refusal(http.StatusConflict, "the tenants file gives the name %s to the ID %d, but %s has not loaded that, and has the ID %d under it; run jetway reload first",
+				name, id.Public(), k.Name, k.whoHas(name).ID.Public())
 		}
+	}
+	if w.hasMistake {
+		return "the tenants file has a mistake, so this counts for whoever had the name before that change; see jetway status", nil
 	}
 	return "", nil
 }
@@ -51,31 +52,41 @@ func isSameVersion(a, b os.FileInfo) bool {
 // readWaitingFile reads each version of the files only once. A mistake in them must keep nobody from suspending a tenant.
 func (k *orderKeeper) readWaitingFile() *waitingFile {
 	u, cfg, last := k.lb.tenants.current(), k.lb.reloader.current.Load(), k.lb.reloader.lastResult.Load()
-	stamp := files.Stamp(cfg.File) + u.hash
-	if w := k.waitingFile.Load(); w != nil && w.stamp == stamp+files.Stamp(w.path) {
+	stamp := files.Stamp(cfg.File) + files.Stamp(u.cfg.TenantsFile) + u.hash
+	if w := k.waitingFile.Load(); w != nil && w.stamp == stamp+files.Stamp(w.otherPath) {
 		return w
 	}
-	next := cfg
+	w, next := &waitingFile{otherIDs: map[string]tenant.ID{}}, cfg
 	if config.CheckRegular(cfg.File) == nil && cfg.HasFileChanged() {
-		if onDisk, err := config.Outline(cfg.File); err == nil && onDisk.Tenants.Directory.TenantsFile != u.cfg.TenantsFile {
-			next = onDisk
+		if onDisk, err := config.Outline(cfg.File); err == nil && isOtherFile(u.cfg.TenantsFile, onDisk.Tenants.Directory.TenantsFile) {
+			next, w.otherPath = onDisk, onDisk.Tenants.Directory.TenantsFile
 		}
 	}
-	w := &waitingFile{path: next.Tenants.Directory.TenantsFile, otherIDs: map[string]tenant.ID{}}
-	w.stamp = stamp + files.Stamp(w.path)
-	info, err := os.Stat(w.path)
-	isLoaded := isSameVersion(info, u.info) && cmp.Or(last.Error, last.PendingChange) == "" // a start can have taken the saved copy
-	if w.path != "" && !isLoaded && (err != nil || info.Mode().IsRegular()) {               // a pipe cannot be read again
-		f, err := next.Tenants.LoadFile(w.path, new(tenant.PlanNumbers))
-		if w.hasMistake = err != nil; err == nil {
-			f.List.Each(func(name []byte, then tenant.Facts) bool {
-				if now, _ := u.list.Lookup(name, 0); now.HasID() && then.HasID() && now.ID != then.ID {
-					w.otherIDs[string(name)] = then.ID
-				}
-				return true
-			})
-		}
+	w.stamp = stamp + files.Stamp(w.otherPath)
+	// A start can have taken the saved copy. And another name can be a mistake, so this file counts in any case.
+	if info, _ := os.Stat(u.cfg.TenantsFile); !isSameVersion(info, u.info) || cmp.Or(last.Error, last.PendingChange) != "" {
+		w.compare(u.list, &cfg.Tenants, u.cfg.TenantsFile)
+	}
+	if w.otherPath != "" {
+		w.compare(u.list, &next.Tenants, w.otherPath)
 	}
 	k.waitingFile.Store(w)
 	return w
+}
+
+func (w *waitingFile) compare(inUse *tenant.List, with *config.Tenants, path string) {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // a pipe cannot be read again
+		return
+	}
+	f, err := with.LoadFile(path, new(tenant.PlanNumbers))
+	if err != nil {
+		w.hasMistake = true
+		return
+	}
+	f.List.Each(func(name []byte, then tenant.Facts) bool {
+		if now, _ := inUse.Lookup(name, 0); now.HasID() && then.HasID() && now.ID != then.ID {
+			w.otherIDs[string(name)] = then.ID
+		}
+		return true
+	})
 }

@@ -195,6 +195,12 @@ func TestOrderAfterNameChangedHandsInFile(t *testing.T) {
 	conf, _ := os.ReadFile(filepath.Join(a.Dir, "loadbalancer.conf"))
 	a.WriteFile(t, "loadbalancer.conf", strings.Replace(string(conf), "tenants.csv", "other.csv", 1)+"mistake: true\n")
 	wantRefusal("acme", "40")
+
+	a.WriteFile(t, "tenants.csv", "name,id\nacme,50\n")
+	for _, typo := range []string{"{fiel: tenants.csv}", "{file: tenant.csv}"} {
+		a.WriteFile(t, "loadbalancer.conf", strings.Replace(string(conf), "{file: tenants.csv}", typo, 1))
+		wantRefusal("acme", "50")
+	}
 }
 
 // TestSuspensionInFileWaits: the next change could be held back, and the suspension with it.
