@@ -321,4 +321,7 @@ func TestRemoveTakesTextID(t *testing.T) {
 			t.Errorf("--id %s gives %s", word, deletionPath(c, "acme"))
 		}
 	}
+	if new(idFlag).Set("4z") == nil {
+		t.Error("a mistyped number counts as a text")
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -106,16 +107,16 @@ func deletionPath(c *cobra.Command, name string) string {
 	return tenantPath(name)
 }
 
-// idFlag is the ID of a tenant. For a text such as a UUID, it is the derived number.
+// idFlag is the ID of a tenant. For a UUID, it is the derived number. Any other text could be a mistyped number.
 type idFlag int64
 
 func (f *idFlag) Set(word string) error {
 	if n, err := strconv.ParseInt(strings.TrimSpace(word), 10, 64); err == nil {
 		*f = idFlag(n)
-	} else if word != "" && tenant.ValidTextID(word) {
+	} else if regexp.MustCompile(`^(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`).MatchString(word) {
 		*f = idFlag((&tenant.Entry{TextID: word}).Key())
 	} else {
-		return errors.New("expected the ID of the tenant")
+		return errors.New(`expected a number or UUID; for another text, the "id" of jetway tenants show -o json`)
 	}
 	return nil
 }
