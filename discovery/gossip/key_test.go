@@ -425,7 +425,7 @@ func TestNewKeyAppendedToFile(t *testing.T) {
 		k, _ := newKeyring(file, dir, zerolog.Nop())
 		err := errors.Join(k.use([][]byte{next}), k.save(), os.WriteFile(file, []byte(old+"\n"+EncodeKey(next)+"\n"), 0o600))
 		if reloads {
-			err = errors.Join(err, k.reload(), k.save())
+			err = errors.Join(err, k.reload(), k.save(), os.WriteFile(file, []byte(EncodeKey(next)+"\n"+old+"\n"), 0o600), k.reload(), k.save())
 		}
 		restarted, _ := newKeyring(file, dir, zerolog.Nop())
 		for _, k := range []*keyring{k, restarted} {

@@ -107,11 +107,12 @@ func (k *keyring) reload() error {
 	return k.use(keys)
 }
 
-// stillHasRemoved reports, and logs, whether the keys of the pool have only been added to the last key file, although a rotation has
-// removed all of that one.
+// stillHasRemoved reports, and logs, whether the keys of the pool have only been added to the last key file, or have changed places there,
+// although a rotation has removed its other ones.
 func (k *keyring) stillHasRemoved(inFile, pool [][]byte, lastFileSum string) bool {
 	rest := slices.DeleteFunc(slices.Clone(inFile), func(key []byte) bool { return hasKey(pool, key) })
-	if len(rest) == 0 || len(rest) == len(inFile) || hashKeys(rest) != lastFileSum {
+	kept := slices.DeleteFunc(slices.Clone(inFile), func(key []byte) bool { return !hasKey(pool, key) })
+	if len(rest) == 0 || len(kept) == 0 || !slices.Contains([]string{hashKeys(rest), hashKeys(slices.Concat(rest, kept)), hashKeys(slices.Concat(kept, rest))}, lastFileSum) {
 		return false
 	}
 	k.log.Warn().Str("key", Fingerprint(rest[0])).Str("key_file", k.keyFile).Msg("key_file still has a gossip key that was removed; delete its line")
