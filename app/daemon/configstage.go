@@ -47,6 +47,7 @@ type stagedConfig struct {
 	lastResumed *string                  // likewise
 	edits       map[string]order.Edits   // of the files that it replaces, by path
 	notInUse    error                    // why the files before the commit were not in use; nil: they were
+	preparedAt  int64                    // in Unix milliseconds
 	expires     time.Time
 }
 
@@ -146,7 +147,7 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 	if err != nil {
 		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
 	}
-	st := &stagedConfig{id: rand.Text(), files: files, edits: map[string]order.Edits{}, expires: time.Now().Add(stagedConfigLifetime)}
+	st := &stagedConfig{id: rand.Text(), files: files, edits: map[string]order.Edits{}, preparedAt: time.Now().UnixMilli(), expires: time.Now().Add(stagedConfigLifetime)}
 	hash := hashConfig(next, time.Now())
 	p := admin.PreparedConfig{ID: st.id, CurrentVersion: configVersion(old), NewVersion: hash.version(), Changed: st.hasChanges(),
 		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters(), RouteDefaults: hash.parts[standby.RoutesPart]}
@@ -327,6 +328,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 		return p, err
 	}
 	st.keepsEdits = o.OthersFollow && !r.isAnybodyAway()
+	r.preparedAt = st.preparedAt
 	if err := r.reloadLocked(admin.Requester{}, causeApply); err != nil {
 		return p, errors.Join(err, st.restore())
 	}

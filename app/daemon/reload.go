@@ -28,16 +28,17 @@ import (
 
 // change is a new configuration that is being prepared.
 type change struct {
-	old, next *config.Config
-	careful   bool             // refuse a large change, because no operator has requested this one
-	isOfStart bool             // refuse only what a start would, see reloader.ofStart
-	undoes    bool             // next was in use a moment ago, so what it lacks is no mistake
-	mayRepeat bool             // end with errSwapped if that applies
-	writtenAt int64            // with undoes, that of the tenants file then
-	hash      string           // likewise
-	directory *tenantDirectory // of next
-	routing   balancer.Config  // of next
-	losses    []string         // see storedLosses; set when all have prepared it
+	old, next  *config.Config
+	careful    bool             // refuse a large change, because no operator has requested this one
+	isOfStart  bool             // refuse only what a start would, see reloader.ofStart
+	undoes     bool             // next was in use a moment ago, so what it lacks is no mistake
+	mayRepeat  bool             // end with errSwapped if that applies
+	writtenAt  int64            // with undoes, that of the tenants file then
+	hash       string           // likewise
+	preparedAt int64            // with an apply, when its files were new; else 0
+	directory  *tenantDirectory // of next
+	routing    balancer.Config  // of next
+	losses     []string         // see storedLosses; set when all have prepared it
 }
 
 // reloader replaces the configuration of a running load balancer, as a whole or
@@ -67,10 +68,11 @@ type reloader struct {
 	lastResumed atomic.Pointer[string]     // the tenant; each resume stores another pointer
 	lastResult  atomic.Pointer[admin.Reload]
 
-	mu        sync.Mutex      // one reload at a time; guards staged, committed, files, refusedFiles and loadAgainAt
-	staged    []*stagedConfig // the oldest first
-	committed *stagedConfig   // the last one, which a later preparation must not keep from its rollback; nil: none
-	files     *files.Watcher
+	mu         sync.Mutex      // one reload at a time; guards staged, committed, files, refusedFiles and loadAgainAt
+	staged     []*stagedConfig // the oldest first
+	committed  *stagedConfig   // the last one, which a later preparation must not keep from its rollback; nil: none
+	preparedAt int64           // that of the one that is being committed
+	files      *files.Watcher
 	// refusedFiles has the files that the last refused configuration names. If one
 	// of them changes or appears, the configuration can be valid.
 	refusedFiles []string
@@ -280,6 +282,8 @@ func (r *reloader) applyLocked(cause string, mayRepeat bool) (losses []string, e
 	}
 	if c.undoes {
 		c.writtenAt, c.hash = r.committed.writtenAt, r.committed.hash
+	} else if cause == causeApply {
+		c.preparedAt = r.preparedAt
 	}
 	if err := r.changeLocked(c, true); err != nil {
 		if _, isLarge := errors.AsType[largeChange](err); isLarge && next.Tenants.Directory.Store && c.directory != nil && !c.directory.hasMovedOn {

@@ -212,6 +212,22 @@ func TestApplyKnowsRemovalWithoutIDs(t *testing.T) {
 	}
 }
 
+// TestAppliedFileIsAsOldAsItsPreparation: it must not bring back a tenant that a peer deletes before the commit.
+func TestAppliedFileIsAsOldAsItsPreparation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(30 * 365 * 24 * time.Hour) // the times of files count only after 2001
+		r, prepared := newReloadFixture(t), time.Now()
+		p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: "acme.com,7\nnew,8\n"})
+		time.Sleep(time.Second)
+		if err == nil {
+			_, err = r.commitConfig(admin.ApplyStepRequest{ID: p.ID})
+		}
+		if got := r.tenants.current().writtenAt; err != nil || got != prepared.UnixMilli() {
+			t.Errorf("it counts as written %d ms later, %v", got-prepared.UnixMilli(), err)
+		}
+	})
+}
+
 // TestApplyKnowsRemovalAtBoth: the other operator was first, and has given the name to a new tenant.
 func TestApplyKnowsRemovalAtBoth(t *testing.T) {
 	removedAt := func(at time.Time) string {

@@ -163,6 +163,9 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	if u := c.directory; c.undoes && u.list != nil && u.hash == c.hash { // as a new file, it would bring deleted tenants back
 		u.writtenAt = c.writtenAt
 		u.list.SetWrittenAt(u.writtenAt)
+	} else if u.list != nil && c.preparedAt != 0 && c.preparedAt < u.writtenAt { // a peer can have deleted a tenant since
+		u.writtenAt = c.preparedAt
+		u.list.SetWrittenAt(u.writtenAt)
 	}
 	abort = func() { t.closeUnused(c.directory) }
 	c.directory.hasMovedOn = t.hasMovedOn(c.old, c.next)
