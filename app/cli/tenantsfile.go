@@ -258,7 +258,7 @@ func whyNotReloading(c *cobra.Command, file string) (name, reason string) {
 	}
 	switch {
 	case refusal != "":
-		reason = "it cannot load its configuration: " + printable(refusal)
+		reason = "it cannot load its configuration: " + printable(strings.Join(strings.Fields(refusal), " "))
 	case waiting != "":
 		reason = "a large change of its configuration is waiting: " + printable(waiting) + "; check it, then run jetway reload"
 	}
@@ -332,7 +332,7 @@ func tenantsAdd() *cobra.Command {
 	var plan string
 	var hosts []string
 	var inactive bool
-	c := &cobra.Command{Use: "add NAME", Short: "Add a tenant", Long: "Adds a tenant and prints its id: the next free one, unless one is given. With peers\nor sites, it is one that no other load balancer gives out.\n\nA name whose line an editor has removed can get its id back. An id is remembered\nonly once Jetway has loaded the file. A script that holds the file open must\nopen it again after this command, which replaces it.\n\nIf an editor has renamed a tenant, its tokens and certificates count for the next\none with the old name, unless you first send DELETE /api/v1/tenants/OLD-NAME.\n\nWithout acme, an own host needs a certificate file; nothing warns if none fits.\nIts target can be any service without allow_from or listeners, so do not let\ncustomers choose that.",
+	c := &cobra.Command{Use: "add NAME", Short: "Add a tenant", Long: "Adds a tenant and prints its id: the next free one, unless one is given. With peers\nor sites, it is one that no other load balancer gives out. It can be in the\ntenant_range of any domain.\n\nA name whose line an editor has removed can get its id back. An id is remembered\nonly once Jetway has loaded the file. A script that holds the file open must\nopen it again after this command, which replaces it.\n\nIf an editor has renamed a tenant, its tokens and certificates count for the next\none with the old name, unless you first send DELETE /api/v1/tenants/OLD-NAME.\n\nWithout acme, an own host needs a certificate file; nothing warns if none fits.\nIts target can be any service without allow_from or listeners, so do not let\ncustomers choose that.",
 		Example: "  jetway tenants add acme.com\n  jetway tenants add acme.com --id 42 --plan gold --hosts www.acme.com=shop.example.com"}
 	c.Flags().Int64Var(&id, "id", 0, "`number` of the tenant")
 	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")
@@ -367,7 +367,7 @@ func tenantsSet() *cobra.Command {
 	var plan string
 	var hosts []string
 	var active bool
-	c := &cobra.Command{Use: "set NAME", SuggestFor: []string{"rename"}, Short: "Change a tenant", Long: "Changes only the values that you give. In the store, --state also ends the\nstatus and message of an earlier state. A --name that the tenant has already\ndoes not undo a rename at a peer that is away. After another --id, say with\n\"jetway tenants orders\" whether its orders follow.",
+	c := &cobra.Command{Use: "set NAME", SuggestFor: []string{"rename"}, Short: "Change a tenant", Long: "Changes only the values that you give. In the store, --state also ends the\nstatus and message of an earlier state. A --name that the tenant has already\ndoes not undo a rename at a peer that is away. After another --id, say with\n\"jetway tenants orders\" whether its orders follow, before you give others.\nA move does not follow, so undo it first.",
 		Example: "  jetway tenants set acme.com --active=false\n  jetway tenants set acme.com --plan gold"}
 	c.Flags().Int64Var(&id, "id", 0, "`number` of the tenant")
 	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")
