@@ -107,12 +107,6 @@ func formatStoredKeys(keys [][]byte, fileSum string) string {
 	return b.String()
 }
 
-// storedFileSum returns the hash of the key file after which the keys were stored.
-func storedFileSum(text []byte) string {
-	line, _, _ := strings.Cut(string(text), "\n")
-	return strings.TrimPrefix(line, storedKeysHeader)
-}
-
 // parseStoredKeys returns the stored keys, or nil if the key file is newer.
 func parseStoredKeys(text []byte, fileSum string) ([][]byte, error) {
 	damaged := errors.New("is damaged; expected the file that Jetway wrote")

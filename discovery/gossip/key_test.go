@@ -289,7 +289,7 @@ func TestRemovedKeyWithoutNewFile(t *testing.T) {
 // TestKeyFileChangedDuringRotation: a file that has got both keys does not bring back the one that was removed since.
 func TestKeyFileChangedDuringRotation(t *testing.T) {
 	old, next, other := NewSharedKey(), NewSharedKey(), NewSharedKey()
-	for inFile, want := range map[string]string{old + "\n" + next: next, other + "\n" + old: other + "\n" + old} {
+	for inFile, want := range map[string]string{old + "\n" + next: next, other + "\n" + old: other} {
 		file, dir := writeKey(t, old, 0o600), t.TempDir()
 		k, _ := newKeyring(file, dir, zerolog.Nop())
 		keys, _ := ParseKeys([]byte(old + "\n" + next))
@@ -423,7 +423,8 @@ func TestNewKeyAppendedToFile(t *testing.T) {
 		old, dir, next := NewSharedKey(), t.TempDir(), bytes.Repeat([]byte{7}, 32)
 		file := writeKey(t, old, 0o600)
 		k, _ := newKeyring(file, dir, zerolog.Nop())
-		err := errors.Join(k.use([][]byte{next}), k.save(), os.WriteFile(file, []byte(old+"\n"+EncodeKey(next)+"\n"), 0o600))
+		err := errors.Join(k.ring.AddKey(next), k.ring.UseKey(next), k.ring.RemoveKey(k.lastKeys[0]), k.save(),
+			os.WriteFile(file, []byte(old+"\n"+EncodeKey(next)+"\n"), 0o600))
 		if reloads {
 			err = errors.Join(err, k.reload(), k.save(), os.WriteFile(file, []byte(EncodeKey(next)+"\n"+old+"\n"), 0o600), k.reload(), k.save())
 		}

@@ -38,6 +38,7 @@ type keyring struct {
 	mu              sync.Mutex // guards what follows
 	keyFileHash     string     // hash of key_file when it was last read
 	lastKeys        [][]byte   // those of ring at the last save or use
+	removed         []string   // see removedkeys.go
 	savedText       string     // content of the copy at storedPath; empty: there is none
 	saveFailed      bool       // and this was logged
 	damaged         bool       // the copy cannot be used
@@ -57,15 +58,11 @@ func newKeyring(file, stateDir string, log zerolog.Logger) (*keyring, error) {
 	k := &keyring{keyFile: file, log: log, keyFileHash: hashKeys(keys)}
 	if stateDir != "" {
 		k.storedPath = filepath.Join(stateDir, storedKeysFile)
+		k.readRemoved()
 		text, _, err := announce.ReadFile(k.storedPath, keyFileSizeMax)
 		newer, bad := [][]byte(nil), err
 		if err == nil {
 			newer, bad = parseStoredKeys(text, k.keyFileHash)
-			if sum := storedFileSum(text); bad == nil && newer == nil {
-				if pool, _ := parseStoredKeys(text, sum); k.stillHasRemoved(keys, pool, sum) {
-					newer = pool
-				}
-			}
 		}
 		if k.damaged = bad != nil && !os.IsNotExist(bad); k.damaged {
 			log.Warn().Str("file", k.storedPath).Err(bad).Msg("cannot use the gossip keys stored in state_dir; using key_file")
@@ -73,6 +70,8 @@ func newKeyring(file, stateDir string, log zerolog.Logger) (*keyring, error) {
 		if len(newer) > 0 {
 			k.savedText = string(text)
 			keys = newer
+		} else {
+			keys = k.withoutRemoved(keys)
 		}
 	}
 	k.lastKeys = keys
@@ -99,24 +98,9 @@ func (k *keyring) reload() error {
 	if sum == k.keyFileHash {
 		return nil
 	}
-	before := k.keyFileHash
-	if k.keyFileHash = sum; k.stillHasRemoved(keys, k.ring.GetKeys(), before) {
-		return nil
-	}
+	k.keyFileHash, keys = sum, k.withoutRemoved(keys)
 	k.log.Info().Str("key", Fingerprint(keys[0])).Int("keys", len(keys)).Msg("key_file changed; using its gossip keys")
 	return k.use(keys)
-}
-
-// stillHasRemoved reports, and logs, whether the keys of the pool have only been added to the last key file, or have changed places there,
-// although a rotation has removed its other ones.
-func (k *keyring) stillHasRemoved(inFile, pool [][]byte, lastFileSum string) bool {
-	rest := slices.DeleteFunc(slices.Clone(inFile), func(key []byte) bool { return hasKey(pool, key) })
-	kept := slices.DeleteFunc(slices.Clone(inFile), func(key []byte) bool { return !hasKey(pool, key) })
-	if len(rest) == 0 || len(kept) == 0 || !slices.Contains([]string{hashKeys(rest), hashKeys(slices.Concat(rest, kept)), hashKeys(slices.Concat(kept, rest))}, lastFileSum) {
-		return false
-	}
-	k.log.Warn().Str("key", Fingerprint(rest[0])).Str("key_file", k.keyFile).Msg("key_file still has a gossip key that was removed; delete its line")
-	return true
 }
 
 // catchUp takes the keys that another process has stored since newKeyring. In an upgrade, that one has been in the pool until now.
@@ -240,6 +224,7 @@ func (k *keyring) keepSpare() {
 func (k *keyring) noteRemovals(keys [][]byte) {
 	before := k.lastKeys
 	k.lastKeys = slices.Clone(keys)
+	k.rememberRemoved(before, keys)
 	isUnknown := func(key []byte) bool { return !hasKey(before, key) }
 	isRemoved := func(key []byte) bool { return !hasKey(keys, key) }
 	if !slices.ContainsFunc(before, isRemoved) {
