@@ -165,3 +165,15 @@ func TestPauseWaitsForWriteOfLostConnection(t *testing.T) {
 		}
 	}
 }
+
+func TestAbandonedFor(t *testing.T) {
+	s := new(Server)
+	s.flights.abandon(&flight{tenant: []byte("over")}, -time.Second)
+	if d := s.AbandonedFor(); d != 0 {
+		t.Errorf("a stop waits %s for nothing", d)
+	}
+	s.flights.abandon(&flight{tenant: []byte("acme")}, time.Hour)
+	if d := s.AbandonedFor(); d < time.Hour/2 {
+		t.Errorf("a stop waits only %s", d)
+	}
+}

@@ -228,6 +228,16 @@ func (s *Server) TenantLoad(name string, id tenant.ID, service string, cut bool)
 	return l
 }
 
+// AbandonedFor returns how much longer members may work on requests that have ended.
+func (s *Server) AbandonedFor() (most time.Duration) {
+	s.flights.mu.Lock()
+	defer s.flights.mu.Unlock()
+	for _, until := range s.flights.abandoned {
+		most = max(most, time.Until(until))
+	}
+	return most
+}
+
 // HeldRequests returns how many requests are held, by tenant.
 func (s *Server) HeldRequests() map[string]int {
 	s.flights.mu.Lock()

@@ -225,6 +225,9 @@ func (k *orderKeeper) restore(dir string) {
 	}
 }
 
+// abandonedWaitMax limits how long tenants.pause.abandoned delays a stop.
+const abandonedWaitMax = 5 * time.Second
+
 // runStore keeps the records saved and shared until ctx ends. Then it leaves the list, if that is right.
 func (k *orderKeeper) runStore(ctx context.Context) error {
 	defer close(k.stopped)
@@ -249,9 +252,18 @@ func (k *orderKeeper) runStore(ctx context.Context) error {
 		pause = max(reviewEvery, 50*time.Since(began)) // many tenants must not cost a core
 	}
 	<-k.usageEnded
-	leaving, cancel := context.WithTimeout(running, k.lb.pods.timeToLeave())
+	abandonedFor := min(k.lb.server.AbandonedFor(), abandonedWaitMax)
+	quietAt := time.Now().Add(abandonedFor)
+	leaving, cancel := context.WithTimeout(running, max(k.lb.pods.timeToLeave(), leaveTimeout+abandonedFor))
 	defer cancel()
-	if heir := k.Store.Stop(leaving, k.lb.usage.HandOver); heir == store.DatabaseHeir && k.Store.HasDatabase() {
+	handOver := func(ctx context.Context, heir string) error {
+		err := k.lb.usage.HandOver(ctx, heir)
+		if err == nil && time.Now().Before(quietAt) { // no pause waits for the writes of one that has left the list
+			loop.Pause(ctx, time.Until(quietAt))
+		}
+		return err
+	}
+	if heir := k.Store.Stop(leaving, handOver); heir == store.DatabaseHeir && k.Store.HasDatabase() {
 		k.lb.log.Info().Msg("left the list of load balancers; the database has its orders and its usage")
 	} else if heir != "" {
 		k.lb.log.Info().Str("peer", heir).Msg("left the list of load balancers; a peer has its orders and its usage")
