@@ -116,10 +116,10 @@ func (f *idFlag) Set(word string) error {
 	} else if regexp.MustCompile(`^(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`).MatchString(word) {
 		*f = idFlag((&tenant.Entry{TextID: word}).Key())
 	} else {
-		return errors.New(`expected a number or UUID; for another text, the "id" of jetway tenants show -o json`)
+		return errors.New(`expected a number or UUID; for another text, its "tenant_id" in jetway usage -o json`)
 	}
 	return nil
 }
 
 func (f *idFlag) String() string { return strconv.FormatInt(int64(*f), 10) }
-func (f *idFlag) Type() string   { return "int64" }
+func (f *idFlag) Type() string   { return "id" }

@@ -64,7 +64,9 @@ func (k *orderKeeper) readWaitingFile() *waitingFile {
 	}
 	w.stamp = stamp + files.Stamp(w.otherPath)
 	// A start can have taken the saved copy. And another name can be a mistake, so this file counts in any case.
-	if info, _ := os.Stat(u.cfg.TenantsFile); !isSameVersion(info, u.info) || cmp.Or(last.Error, last.PendingChange) != "" {
+	info, err := os.Stat(u.cfg.TenantsFile)
+	isRenamed := err != nil && w.otherPath != ""
+	if !isRenamed && (!isSameVersion(info, u.info) || cmp.Or(last.Error, last.PendingChange) != "") {
 		w.compare(u.list, &cfg.Tenants, u.cfg.TenantsFile)
 	}
 	if w.otherPath != "" {
