@@ -160,7 +160,7 @@ func storeOnlyFlags(c *cobra.Command) *cobra.Command {
 	if c.Name() == "set" {
 		c.Flags().String("name", "", "its new `name`; only for tenants in the store")
 	}
-	c.Flags().String("issuer-ids", "", "all `IDs` that the issuer of tokens has for it; only for tenants in the store")
+	c.Flags().String("issuer-ids", "", "all `IDs` that the issuer of tokens has for it, with the characters of names; only for tenants in the store; \"tenants show -o json\" has them")
 	onFile := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if c.Flags().Changed("name") || c.Flags().Changed("issuer-ids") {

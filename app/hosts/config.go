@@ -8,7 +8,8 @@ import (
 // Config says how Jetway looks after the own hosts of tenants.
 type Config struct {
 	// true: Jetway checks the DNS records of each host, and orders its certificate before the first visitor comes.
-	// Deleting a host's former tenant during a partition can remove the certificate of its new tenant
+	// Deleting a host's former tenant during a partition can remove the certificate of its new tenant. A TXT lookup that fails is shown as a missing record,
+	// and for a CNAME, the CAA records to change can be those of its target
 	Check bool `key:"check,optional" missing:"true with proof, and for tenants in the store if there are acme and no sites"`
 	// true: a host serves only after its DNS has [proved](hosts.md#proof) that it is the tenant's. Keep that record: if two tenants prove a host during a partition, the winner can need it again.
 	// After a crash or partition, a tenant that gets its removed host back within about a minute can still have its proof

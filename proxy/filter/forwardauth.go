@@ -36,11 +36,12 @@ type ForwardAuth struct {
 	Headers []string `key:"headers,optional" is:"name"`
 	// header of its response that names the tenant; unlike in a token, the group `/acme` is not `acme`
 	TenantHeader string `key:"tenant_header,optional" is:"header field"`
-	// where browsers are sent after a 401, such as `/oauth2/start?rd={url}`; `{url}` is the address that they wanted. At an own host whose target has a path, the login service must be below that path too
+	// where browsers are sent after a 401, such as `/oauth2/start?rd={url}`; `{url}` is the address that they wanted. At an own host whose target has a path, the login service must be below that path too.
+	// A page that a service worker fetches with options of its own counts as the call of a script, and gets 401
 	SignIn string `key:"sign_in,optional" query:"named"`
 	// longest wait for the service; then the client gets 503
 	Timeout time.Duration `key:"timeout" default:"5s" min:"1ms" max:"1m"`
-	// how long a 2xx counts for requests with the same credentials, client address, host, tenant, method and path; 0s: no cache
+	// how long a 2xx counts for requests with the same credentials, client address, host, tenant, method and path, whatever its `Cache-Control` says; 0s: no cache
 	Cache time.Duration `key:"cache" max:"1h"`
 	// with `cache`: the headers with credentials; the service also gets `Accept`, `X-Requested-With` and `Sec-Fetch-Mode`, but must use them only for the form of a refusal
 	CacheHeaders []string `key:"cache_headers" is:"name" default:"Authorization, Cookie"`
