@@ -338,6 +338,14 @@ func (s *Store) Stop(ctx context.Context, handOver func(ctx context.Context, hei
 	if heirName == "" && s.leaveToLateDatabase(ctx, handOver) {
 		return DatabaseHeir
 	}
+	if heirName == "" && s.HasDatabase() && ctx.Err() == nil { // a new peer can have come during that wait
+		if r = s.Ask(ctx, Question{Topic: topicConfigured, Body: []byte(s.node), only: s.connected()}); mustStay(r) {
+			return ""
+		}
+		var again error
+		heirName, again = s.leaveToPeer(ctx, r, handOver)
+		err = cmp.Or(again, err)
+	}
 	if err == nil && slices.ContainsFunc(s.Listed(), func(b Balancer) bool { return b.Node != s.node && b.Site == s.opts.Self().Site }) {
 		err = errors.New("none is connected")
 	}

@@ -135,6 +135,32 @@ func TestPodLeavesToHeirThatHasNotJoined(t *testing.T) {
 	}
 }
 
+// TestPeerThatComesDuringTheWaitInherits: the database stays down.
+func TestPeerThatComesDuringTheWaitInherits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := storetest.New(t, 1, setUp)
+		w.Database = storetest.NewDatabase()
+		a, b := w.Add("a", ""), w.Add("b", "")
+		s := w.Start(a).Store
+		w.Start(b)
+		time.Sleep(3 * time.Second)
+		w.Lock()
+		w.Database.IsDown = true
+		w.Unlock()
+		put(t, a, "revoked")
+		readyAt := time.Now().Add(3 * time.Second)
+		heir := s.Stop(t.Context(), func(_ context.Context, heir string) error {
+			if heir == store.DatabaseHeir || time.Now().Before(readyAt) {
+				return errors.New("not yet")
+			}
+			return nil
+		})
+		if heir != "b" {
+			t.Errorf("the heir is %q", heir)
+		}
+	})
+}
+
 // TestLastOneWaitsForTheDatabase: its folder can end with it.
 func TestLastOneWaitsForTheDatabase(t *testing.T) {
 	for staysDown, want := range map[bool]string{false: store.DatabaseHeir, true: ""} {
