@@ -436,3 +436,14 @@ func TestNewKeyAppendedToFile(t *testing.T) {
 		}
 	}
 }
+
+// TestAbandonedRotation: a key that the file has never had counts when it gets there. Otherwise the nodes would differ.
+func TestAbandonedRotation(t *testing.T) {
+	old, next := NewSharedKey(), bytes.Repeat([]byte{7}, 32)
+	file := writeKey(t, old, 0o600)
+	k, _ := newKeyring(file, t.TempDir(), zerolog.Nop())
+	err := errors.Join(k.ring.AddKey(next), k.save(), k.ring.RemoveKey(next), k.save(), os.WriteFile(file, []byte(old+"\n"+EncodeKey(next)), 0o600), k.reload())
+	if err != nil || !hasKey(k.ring.GetKeys(), next) {
+		t.Errorf("the key is missing: %v", err)
+	}
+}

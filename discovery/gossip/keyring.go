@@ -39,6 +39,7 @@ type keyring struct {
 	keyFileHash     string     // hash of key_file when it was last read
 	lastKeys        [][]byte   // those of ring at the last save or use
 	removed         []string   // see removedkeys.go
+	savedRemoved    string     // likewise
 	savedText       string     // content of the copy at storedPath; empty: there is none
 	saveFailed      bool       // and this was logged
 	damaged         bool       // the copy cannot be used

@@ -12,11 +12,8 @@ import (
 
 // This file keeps a key that a rotation has removed from coming back with a key file that has only gained the new one.
 
-const (
-	// removedKeysFile has a fingerprint in each line, the oldest first.
-	removedKeysFile = "gossip.removed"
-	removedKeysMax  = 32
-)
+// removedKeysFile has a fingerprint in each line.
+const removedKeysFile = "gossip.removed"
 
 func (k *keyring) removedPath() string {
 	return filepath.Join(filepath.Dir(k.storedPath), removedKeysFile)
@@ -24,29 +21,35 @@ func (k *keyring) removedPath() string {
 
 func (k *keyring) readRemoved() {
 	text, _, _ := announce.ReadFile(k.removedPath(), keyFileSizeMax) // without it, the key file counts as it is
-	k.removed = strings.Fields(string(text))
+	k.removed, k.savedRemoved = strings.Fields(string(text)), string(text)
 }
 
-// rememberRemoved notes a change of the pool's keys. One that is installed again counts again.
+// rememberRemoved notes the keys of the key file that the pool has lost. One that is installed again counts again. After an error,
+// the next call saves them.
 func (k *keyring) rememberRemoved(before, now [][]byte) {
-	next := slices.DeleteFunc(slices.Clone(k.removed), func(fingerprint string) bool {
-		return slices.ContainsFunc(now, func(key []byte) bool { return Fingerprint(key) == fingerprint })
-	})
+	k.removed = slices.DeleteFunc(k.removed, func(fingerprint string) bool { return hasFingerprint(now, fingerprint) })
 	for _, key := range before {
-		if !hasKey(now, key) {
-			next = append(next, Fingerprint(key))
+		if hasKey(now, key) {
+			continue
+		}
+		if inFile, _, err := ReadKeys(k.keyFile); err != nil || hasKey(inFile, key) {
+			k.removed = append(k.removed, Fingerprint(key))
 		}
 	}
-	if next = next[max(len(next)-removedKeysMax, 0):]; slices.Equal(next, k.removed) {
-		return
-	}
-	if k.removed = next; k.storedPath != "" {
-		files.ReplaceText(k.removedPath(), 0o600, time.Time{}, strings.Join(next, "\n")+"\n") // save reports a disk that fails
+	text := strings.Join(k.removed, "\n")
+	if k.storedPath != "" && text != k.savedRemoved && files.ReplaceText(k.removedPath(), 0o600, time.Time{}, text) == nil {
+		k.savedRemoved = text
 	}
 }
 
-// withoutRemoved returns the keys of a key file that count. If it has only removed ones, the operator is going back.
+func hasFingerprint(keys [][]byte, fingerprint string) bool {
+	return slices.ContainsFunc(keys, func(key []byte) bool { return Fingerprint(key) == fingerprint })
+}
+
+// withoutRemoved returns the keys of a key file that count. If it has only removed ones, the operator is going back. So is one who
+// deletes a line, and adds it again.
 func (k *keyring) withoutRemoved(inFile [][]byte) [][]byte {
+	k.removed = slices.DeleteFunc(k.removed, func(fingerprint string) bool { return !hasFingerprint(inFile, fingerprint) })
 	isRemoved := func(key []byte) bool { return slices.Contains(k.removed, Fingerprint(key)) }
 	rest := slices.DeleteFunc(slices.Clone(inFile), isRemoved)
 	if len(rest) == 0 || len(rest) == len(inFile) {
