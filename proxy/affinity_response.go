@@ -115,7 +115,7 @@ func (a *affinity) editSetCookie(buf []byte, f *http1.Field, at *attempt) []byte
 	case mode == balancer.AffinityCookie:
 		f.Drop = a.config.IsJetwayCookie(name) // the client must get only the cookie that Jetway sets
 	case !a.config.IsSessionCookie(name):
-	case http1.DeletesCookie(f.Value, a.request.startedAt):
+	case http1.DeletesCookie(f.Value, at.head.DateOr(a.request.startedAt)):
 		if mode == balancer.AffinityLearn && !at.deletesNamesake(f) {
 			a.forget(name)
 		}
@@ -158,7 +158,7 @@ func (a *attempt) deletesNamesake(deletion *http1.Field) bool {
 		f := &a.head.Fields[i]
 		_, name, value, _ := http1.NextCookie(f.Value)
 		if value = http1.Unquote(value); !http1.EqualFold(f.Name, "set-cookie") || !s.config.IsSessionCookie(name) || len(value) > session.AppCookieSizeMax ||
-			http1.DeletesCookie(f.Value, r.startedAt) || s.config.Keyring.SessionKey(s.scratch(), s.tenantID, value) != s.key {
+			http1.DeletesCookie(f.Value, a.head.DateOr(r.startedAt)) || s.config.Keyring.SessionKey(s.scratch(), s.tenantID, value) != s.key {
 			continue
 		}
 		if d, p := http1.CookieScope(f.Value, sent); !bytes.EqualFold(d, domain) || !bytes.Equal(p, path) {

@@ -176,3 +176,14 @@ func FuzzCookies(f *testing.F) {
 		}
 	})
 }
+
+func TestCookieOfMemberWithLateClock(t *testing.T) {
+	var h Response
+	now, line := time.Date(2027, 1, 4, 12, 0, 0, 0, time.UTC), []byte("id=a; Expires=Mon, 04 Jan 2027 11:30:00 GMT")
+	if !DeletesCookie(line, h.DateOr(now)) {
+		t.Error("without Date, the cookie stays")
+	}
+	if h.Fields = []Field{{Name: []byte("Date"), Value: []byte("Mon, 04 Jan 2027 11:00:00 GMT")}}; DeletesCookie(line, h.DateOr(now)) {
+		t.Error("the cookie is deleted")
+	}
+}

@@ -34,6 +34,15 @@ func parseCookieDate(b []byte) (at time.Time, ok bool) {
 	return time.Date(year, time.Month(month), day, clock[0], clock[1], clock[2], 0, time.UTC), true
 }
 
+// DateOr returns the time of the sender's clock, by which browsers judge the Expires of its cookies.
+func (h *Response) DateOr(own time.Time) time.Time {
+	date, _ := h.Field("date", 0)
+	if at, ok := parseCookieDate(date); ok {
+		return at
+	}
+	return own
+}
+
 // nextDatePart returns the part before the next delimiter.
 func nextDatePart(b []byte) (part, rest []byte) {
 	start := 0
