@@ -74,7 +74,7 @@ func printCertificates(w io.Writer, list []certificate.Status, now time.Time) er
 	for _, c := range list {
 		left, renewal, problem := "-", "-", cmp.Or(c.Error, "-")
 		if c.NotAfter != nil {
-			left = fmt.Sprint(int(c.NotAfter.Sub(now) / (24 * time.Hour)))
+			left = fmt.Sprint((c.NotAfter.Unix() - now.Unix()) / (24 * 60 * 60))
 		}
 		if c.RenewAt != nil {
 			renewal = c.RenewAt.Local().Format(time.DateOnly)

@@ -99,7 +99,7 @@ const (
 	clientTimeout   = 65 * time.Second // slightly longer than the longest response time of the API
 )
 
-const adminFlagHelp = "`address` of the admin API, or unix:PATH of an admin socket (default: the Jetway that uses the configuration file, or its admin address)"
+const adminFlagHelp = "`address` of the admin API, or unix:PATH of an admin socket (default: the Jetway that uses the configuration file, or its admin address; only -c refuses another Jetway there)"
 
 // clientFlags adds the flags of a command that uses the admin API.
 func clientFlags(c *cobra.Command) *client {

@@ -30,7 +30,7 @@ type configFile struct {
 // level above.
 type block struct {
 	// the servers, as `host:port`, `https://host:port` or `unix:/path`; those of a service are the domain with its name; not allowed in
-	// defaults; for weights and other sources, see [members](membership.md)
+	// defaults; for weights and other sources, see [members](membership.md). Kept connections stay when a link to a socket changes
 	Members []string               `key:"members,optional" is:"member" want:"host:port; a member with weight, backup or zone belongs in membership.static"`
 	Cluster balancer.ClusterConfig `key:",inline"`
 	Filters filter.Config          `key:",inline" after:"redirect"`
