@@ -173,11 +173,25 @@ part_speed() {
   step "benchmarks" go test -run '^$' -bench . -benchmem ./...
 }
 
-part_fuzz() {
-  step "fuzzing, $fuzztime each" fuzz_all "$fuzztime"
+part_fuzz_proxy() {
+  step "fuzzing what clients and members send, $fuzztime each" fuzz_all "$fuzztime" proxy
 }
 
-parts=(build races blackbox http loops tenants sharing cutovers orders store releases members standby certificates operate kubernetes mixed speed fuzz)
+part_fuzz_app() {
+  step "fuzzing the configuration, peers and discovery, $fuzztime each" fuzz_all "$fuzztime" app balancer discovery
+}
+
+part_fuzz_rest() {
+  step "fuzzing all other parsers, $fuzztime each" fuzz_all "$fuzztime" $(ls -d -- */ | grep -vxE '(proxy|app|balancer|discovery)/')
+}
+
+part_fuzz() {
+  part_fuzz_proxy
+  part_fuzz_app
+  part_fuzz_rest
+}
+
+parts=(build races blackbox http loops tenants sharing cutovers orders store releases members standby certificates operate kubernetes mixed speed fuzz_proxy fuzz_app fuzz_rest)
 for part in "$@"; do
   declare -F "part_$part" >/dev/null || { printf 'there is no part "%s"; expected some of: %s\n' "$part" "${parts[*]}" >&2; exit 2; }
 done

@@ -152,29 +152,28 @@ static_check() {
   build_tool honnef.co/go/tools/cmd/staticcheck && GOGC=400 GOMEMLIMIT=4GiB "$binary/staticcheck" ./...
 }
 
-# fuzz_all TIME runs every fuzz target of the module for that long, one on each
+# fuzz_all TIME FOLDER... runs every fuzz target below the folders for that long, one on each
 # core. All targets of a package share one binary, because linking takes as long
 # as a short run. Only our own packages report coverage, so that the libraries need no build of their own.
 fuzz_all() {
-  local pkg status=0 binary
+  local pkg packages
   export -f fuzz_one
-  export time=$1 binary cache
-  binary=$(mktemp)
-  for pkg in $(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do
-    go test -c -gcflags="$(go list -m)/...=-d=libfuzzer" -o "$binary" "$pkg" || { status=1; continue; }
-    cache=$(go env GOCACHE)/fuzz/$(go list -m)/$pkg
-    (cd "$pkg" && grep -hoE '^func Fuzz[A-Za-z0-9_]+' ./*_test.go | cut -c6- |
-      xargs -P "$(nproc)" -I{} bash -c 'fuzz_one {}') || status=1
+  export time=$1 results
+  packages=$(grep -rl --include='*_test.go' '^func Fuzz' "${@:2}" | xargs -n1 dirname | sort -u) || return 1
+  for pkg in $packages; do
+    go test -c -gcflags="$(go list -m)/...=-d=libfuzzer" -o "$results/$pkg/fuzz" "./$pkg" || return 1
   done
-  rm -f "$binary"
-  return $status
+  for pkg in $packages; do
+    grep -hoE '^func Fuzz[A-Za-z0-9_]+' "$pkg"/*_test.go | sed "s|^func|$pkg|"
+  done | xargs -P "$(nproc)" -L 1 bash -c 'fuzz_one "$@"' fuzz_one
 }
 
-# fuzz_one runs one target, with the variables of fuzz_all. Go before 1.27 sometimes
+# fuzz_one PACKAGE TARGET runs one target, with the variables of fuzz_all. Go before 1.27 sometimes
 # fails when the time is over, although no input did (golang/go#75804).
 fuzz_one() {
-  local output status=0
-  output=$("$binary" -test.run '^$' -test.fuzz "^$1\$" -test.fuzztime "$time" -test.parallel 1 -test.fuzzcachedir "$cache" 2>&1) || status=1
-  printf '%s\n%s\n' "$1" "$output"
+  local output status=0 cache
+  cache=$(go env GOCACHE)/fuzz/$(go list -m)/$1
+  output=$(cd "$1" && "$results/$1/fuzz" -test.run '^$' -test.fuzz "^$2\$" -test.fuzztime "$time" -test.parallel 1 -test.fuzzcachedir "$cache" 2>&1) || status=1
+  printf '%s %s\n%s\n' "$1" "$2" "$output"
   [ $status -eq 0 ] || grep -qx '    context deadline exceeded' <<<"$output"
 }
