@@ -50,6 +50,8 @@ func TestTextBesideTokens(t *testing.T) {
 	for _, line := range []string{"Ann.Smith2@example.co.uk", "Ann <AnnSmith@example.com>", "ops@k8s.example.com", "Owner: ANN@EXAMPLE.COM,", ann + " #ann.smith@example.com"} {
 		f(line, "e-mail address")
 	}
+	f("view "+ann+",read", "has all rights", ann+",read")
+	f("view;"+ann+";READ", "has all rights", "view;"+ann+";READ")
 	f(ann+" deploy-production", "before its name")
 	for _, title := range []string{"[production-operators]", "ProductionOperators:", "github-actions-deploy-k8s-production", "Zugänge_für_Betreiber", "xxxxxxxxxxxxxxxx", "管理者のトークン"} {
 		f(title, "plain words", title)
