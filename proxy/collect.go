@@ -4,15 +4,32 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/internal/value"
+	"jetway/proxy/filter"
 	"jetway/proxy/tcp"
 )
 
-// collectBody receives a whole body without a length, if the members need to know its length. From then
-// on, the request looks as if it had come with one. gRPC calls are streams, so they stay as they are for members with HTTP/2.
+// collects reports whether the body has no length, and the members need one. gRPC calls are streams, so they stay as they are for
+// members with HTTP/2.
+func (r *request) collects() bool {
+	c := r.decision.Cluster.Config
+	return c.CollectBody != 0 && r.head.Chunked && !(r.grpc.is && c.MemberProtocol == balancer.MemberHTTP2)
+}
+
+// explainCollecting describes collectBody like a filter.
+func (r *request) explainCollecting() []filter.Explained {
+	if r.decision.Cluster == nil || !r.collects() {
+		return nil
+	}
+	about := "members get the body with Content-Length, not in chunks; above " + value.FormatSize(r.decision.Cluster.Config.CollectBody) + " it gets 413"
+	return []filter.Explained{{Key: "collect_body", About: about}}
+}
+
+// collectBody receives the whole body. From then on, the request looks as if it had come with a length.
 func (x *exchange) collectBody() fault {
 	r := &x.request
 	c, limit := r.conn, r.decision.Cluster.Config.CollectBody
-	if limit == 0 || !r.head.Chunked || r.grpc.is && r.decision.Cluster.Config.MemberProtocol == balancer.MemberHTTP2 || r.dryRun {
+	if !r.collects() || r.dryRun {
 		return noFault
 	}
 	x.response.sendContinue(&r.head)

@@ -4,8 +4,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
+
+	"jetway/proxy"
 )
 
 // TestContentTypeDoesNotEndCollecting: a member that cannot read chunks would take the body for another request.
@@ -21,4 +24,19 @@ func TestContentTypeDoesNotEndCollecting(t *testing.T) {
 	if got := must(io.ReadAll(must(h2.RoundTrip(q)).Body)); string(got) != "200000" {
 		t.Errorf("the member has got the length %q", got)
 	}
+}
+
+func TestExplainNamesCollecting(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], collect_body: 1MiB, domains: {web: {}}}`})
+	f := func(host string, length [2]string, want bool) {
+		t.Helper()
+		e := must(s.Explain(proxy.ExplainRequest{Method: "POST", Target: "/", Headers: [][2]string{{"Host", host}, length}, Client: netip.MustParseAddr("127.0.0.1")}))
+		if got := fmt.Sprint(e.Filters); strings.Contains(got, "above 1MiB it gets 413") != want {
+			t.Errorf("%s, %s: %s", host, length, got)
+		}
+	}
+	f("app.test", [2]string{"Transfer-Encoding", "chunked"}, true)
+	f("app.test", [2]string{"Content-Length", "5"}, false)
+	f("other.test", [2]string{"Transfer-Encoding", "chunked"}, false)
 }
