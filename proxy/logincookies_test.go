@@ -21,6 +21,9 @@ func TestLoginGetsCookiesWithoutRoute(t *testing.T) {
 	s.want("GET /files"+cookie+"; back=/"+value+`; sid="`+value+`"`, "<sid=ann; back=/"+value+`; sid="ann">`)
 }
 
+// A server whose clock is late sends these.
+const lateDate, endsAfterLateDate = "Wed, 01 Jan 2020 10:00:00 GMT", "Expires=Wed, 01 Jan 2020 10:30:00 GMT"
+
 // TestLoginKeepsRouteOfCookie: the service gets the cookie without its route, so it also renews it without.
 func TestLoginKeepsRouteOfCookie(t *testing.T) {
 	t.Parallel()
@@ -31,7 +34,7 @@ func TestLoginKeepsRouteOfCookie(t *testing.T) {
 			}
 		},
 		login: func(w http.ResponseWriter, r *http.Request) {
-			w.Header()["Set-Cookie"] = r.Header["X-Set"]
+			w.Header()["Set-Cookie"], w.Header()["Date"] = r.Header["X-Set"], []string{lateDate}
 			if r.Header.Get("X-Refuse") != "" {
 				w.WriteHeader(http.StatusForbidden)
 			}
@@ -44,6 +47,7 @@ func TestLoginKeepsRouteOfCookie(t *testing.T) {
 		s.want("GET /"+cookie+"\nX-Refuse: 1\nX-Set: "+ofService, "status 403", "Set-Cookie: "+want+"\n")
 	}
 	f("sid=ann; Max-Age=600", "sid=ann"+route+"; Max-Age=600")
+	f("sid=ann; "+endsAfterLateDate, "sid=ann"+route+"; "+endsAfterLateDate)
 	f(`sid="next"`, `sid="next`+route+`"`)
 	f("sid=ann"+route, "sid=ann"+route)
 	f("sid=; Max-Age=0", "sid=; Max-Age=0")
@@ -55,7 +59,9 @@ func TestLoginKeepsRouteOfCookie(t *testing.T) {
 func TestLoginDoesNotUndoCookieOfMember(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, forward_auth: {url: LOGIN}}`,
-		app: func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Set-Cookie", r.Header.Get("X-Set")) },
+		app: func(w http.ResponseWriter, r *http.Request) {
+			w.Header()["Set-Cookie"], w.Header()["Date"] = r.Header["X-Set"], []string{lateDate}
+		},
 		login: func(w http.ResponseWriter, _ *http.Request) {
 			w.Header()["Set-Cookie"] = []string{"sid=renewed", "seen=1"}
 		}})
@@ -67,6 +73,7 @@ func TestLoginDoesNotUndoCookieOfMember(t *testing.T) {
 	f("sid=ann; Max-Age=0", "!renewed")
 	f("sid=bob", "!renewed")
 	f("sid=ann; Max-Age=600", "sid=renewed") // the member only repeats the one that the service has replaced
+	f("sid=ann; "+endsAfterLateDate, "sid=renewed")
 	f("sid2=bob", "sid=renewed")
 }
 

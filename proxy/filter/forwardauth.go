@@ -72,6 +72,7 @@ type verdict struct {
 	tenant  string    // empty: it names none
 	values  []string  // for Headers
 	cookies []string  // for the client
+	date    time.Time // by the clock of the service, for the Expires of cookies
 	holders [2]holder // in the cache: see holdersNow
 }
 
@@ -337,10 +338,10 @@ func beginsWithOneOf(name []byte, prefixes ...string) bool {
 
 // readVerdict returns what a response with status 2xx says, and the size of that.
 func (a *forwardAuth) readVerdict(x *Exchange, h *fasthttp.ResponseHeader) (v *verdict, size int) {
-	v = &verdict{by: a, values: make([]string, len(a.Headers)), cookies: slices.Clip(x.renewedCookies())}
+	v = &verdict{by: a, values: make([]string, len(a.Headers)), cookies: slices.Clip(x.renewedCookies()), date: http1.DateOr(h.Peek("Date"), x.Now)}
 	for name, value := range h.All() {
 		if http1.EqualFold(name, "set-cookie") {
-			v.cookies = append(v.cookies, x.withRoute(value))
+			v.cookies = append(v.cookies, x.withRoute(value, v.date))
 		}
 		if http1.EqualFold(name, a.TenantHeader) {
 			v.tenant = string(appendItem([]byte(v.tenant), 0, a.TenantHeader, value))
@@ -372,7 +373,7 @@ func (a *forwardAuth) refusal(x *Exchange, res *fasthttp.Response) *Reply {
 	for name, value := range res.Header.All() {
 		isOfBody := beginsWithOneOf(name, "content-")
 		if isOneOf(name, "set-cookie") {
-			reply.Header = append(reply.Header, [2]string{string(name), x.withRoute(value)})
+			reply.Header = append(reply.Header, [2]string{string(name), x.withRoute(value, http1.DateOr(res.Header.Peek("Date"), x.Now))})
 		} else if reply.Status == res.StatusCode() && !isOneOf(name, "date", "server", "alt-svc") && !isOneOf(name, ofConnection...) && (reply.Body != nil || !isOfBody) {
 			reply.Header = append(reply.Header, [2]string{string(name), string(value)})
 		}

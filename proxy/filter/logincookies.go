@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/valyala/fasthttp"
 
@@ -49,7 +50,7 @@ func (x *Exchange) sendRenewedCookies(question *fasthttp.RequestHeader) {
 			_, otherName, _, _ := http1.NextCookie(other)
 			return bytes.Equal(otherName, name)
 		})
-		if !http1.DeletesCookie(line, x.Now) {
+		if !http1.DeletesCookie(line, x.Consent.verdict.date) {
 			cookies = append(cookies, x.withoutRoutes(&http1.Field{Name: []byte("cookie"), Value: cookie}))
 		}
 	}
@@ -83,7 +84,7 @@ func (x *Exchange) memberChangesCookie(line []byte) bool {
 			return false
 		}
 		value = http1.Unquote(value)
-		return !bytes.Equal(value[:len(value)-x.Table.RouteSizeIn(name, value)], sent) || http1.DeletesCookie(f.Value, x.Now)
+		return !bytes.Equal(value[:len(value)-x.Table.RouteSizeIn(name, value)], sent) || http1.DeletesCookie(f.Value, x.Response.DateOr(x.Now))
 	})
 }
 
@@ -96,11 +97,11 @@ func (x *Exchange) cookieScope(line []byte) (domain, path []byte) {
 }
 
 // withRoute returns a Set-Cookie of the service with the route that withoutRoutes has removed. Otherwise the session would move.
-func (x *Exchange) withRoute(line []byte) string {
+func (x *Exchange) withRoute(line []byte, date time.Time) string {
 	_, name, value, _ := http1.NextCookie(line)
 	value = http1.Unquote(value)
 	_, route := x.sentCookie(name)
-	if len(route) == 0 || http1.DeletesCookie(line, x.Now) || x.Table.RouteSizeIn(name, value) > 0 {
+	if len(route) == 0 || http1.DeletesCookie(line, date) || x.Table.RouteSizeIn(name, value) > 0 {
 		return string(line)
 	}
 	if _, path := x.cookieScope(line); !bytes.HasPrefix(x.SentPath, path) { // so the client has sent another one with its name

@@ -66,7 +66,7 @@ func DeletesCookie(line []byte, now time.Time) bool {
 			}
 		case EqualFold(name, "expires") && !counts:
 			if at, ok := parseCookieDate(value); ok {
-				expired = at.Before(now)
+				expired = !at.After(now)
 			}
 		}
 	}

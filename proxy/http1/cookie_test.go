@@ -46,6 +46,8 @@ func TestRemoves(t *testing.T) {
 	}
 	f("JSESSIONID=abc; Path=/; HttpOnly", false)
 	f("JSESSIONID=", true)
+	f("JSESSIONID=gone; Expires=Fri, 02 Jan 2026 03:04:05 GMT", true)
+	f("JSESSIONID=abc; Expires=Fri, 02 Jan 2026 03:04:06 GMT", false)
 	f(`JSESSIONID=""; Path=/`, true)
 	f("JSESSIONID=abc; Max-Age=0", true)
 	f("JSESSIONID=abc; max-age = 00", true)

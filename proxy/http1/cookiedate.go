@@ -37,6 +37,11 @@ func parseCookieDate(b []byte) (at time.Time, ok bool) {
 // DateOr returns the time of the sender's clock, by which browsers judge the Expires of its cookies.
 func (h *Response) DateOr(own time.Time) time.Time {
 	date, _ := h.Field("date", 0)
+	return DateOr(date, own)
+}
+
+// DateOr is that of Response for the value of a Date.
+func DateOr(date []byte, own time.Time) time.Time {
 	if at, ok := parseCookieDate(date); ok {
 		return at
 	}
