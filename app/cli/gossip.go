@@ -33,7 +33,8 @@ when they start. Jetway and "jetway member" with a state_dir remember the new ke
 agent does so only with -keyring-file. If some nodes are down, wait a day
 between use and remove: they still need the old key, or the new one in their
 files. One that returns with the old key lets its holders into the whole pool,
-so repeat remove then. A key file that is changed to only old keys brings them back.`
+so repeat remove then. A removed key returns if you add it to a key file, or
+change that to only old keys.`
 	keys.Example = "  jetway gossip keys list"
 	c := commandGroup("gossip", "Manage the gossip pool", keys)
 	c.Example = "  jetway gossip keys list"

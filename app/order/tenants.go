@@ -319,7 +319,7 @@ func addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 		if c.IsShared { // a cutover is for all of them
 			flag = ""
 		}
-		add(Item{"cutover", r.Tenant, "placed in " + p.Domain + text + ", until the configuration says the same", timeOf(p.Number), p.By,
+		add(Item{"cutover", r.Tenant, "placed in " + p.Domain + text + ", until its domain in the directory or configuration is that one", timeOf(p.Number), p.By,
 			"jetway move " + name + flag + " --to DOMAIN --cutover -- COMMAND", r.Tenant})
 	}
 }

@@ -113,7 +113,7 @@ func readableJSONError(data []byte, at int, err error) error {
 	switch {
 	case errors.As(err, &syntax):
 		at += int(syntax.Offset) - 1 // Offset is behind the wrong byte
-		if err = errors.New(syntax.Error()); strings.Contains(syntax.Error(), "unexpected end") {
+		if err = fmt.Errorf("%v; expected plain JSON, without comments or a comma before ] or }", syntax); strings.Contains(syntax.Error(), "unexpected end") {
 			at, err = len(data), errors.New("it ends too early")
 		}
 	case errors.As(err, &kind):
