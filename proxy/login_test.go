@@ -501,3 +501,14 @@ func TestRefusedUserKeepsSession(t *testing.T) {
 	s.want("GET acme.app.test/\nX-Groups: acme,bolt", "status 403", "Set-Cookie: sid=new", "!eve")
 	s.want("GET acme.app.test/\nX-Groups: bolt", "status 400", "Set-Cookie: sid=new", "!eve")
 }
+
+// TestClaimHeadersInServiceWithOwnRules: its members can be those of a service with the global rules.
+func TestClaimHeadersInServiceWithOwnRules(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{identify: `, {jwt: {issuer: "http://127.0.0.1:1", audience: api, claim: org, claim_headers: {X-User: sub}}}`,
+		services: `app: {hosts: [app.test], identify: [{path: "/t/{tenant}/"}], domains: {web: {}},
+			rules: [{path: /in, basic_auth: {file: users, user_header: X-Login}}, {path: /set, request_headers: {X-User: fixed}}]}`})
+	s.want("GET /\nX-User: eve\nX_User: eve\nX-Other: bob", "status 200", "X-Other: bob", "!eve")
+	s.want("GET /in\nX-User: eve"+password("ann", "secret"), "status 200", "X-Login: ann", "!eve")
+	s.want("GET /set\nX-User: eve", "status 200", "X-User: fixed", "!eve")
+}

@@ -42,6 +42,7 @@ type plan struct {
 	services             string // YAML; LOGIN stands for the URL of the login service
 	balancer             string // more keys of loadbalancer, each with a comma after it
 	tenants, tenantsFile string // keys of tenants beside identify, and their file; empty: see site
+	identify             string // more of its rules, each with a comma before it
 	members              int    // of each cluster; 0: one
 	app                  http.HandlerFunc
 	login                http.HandlerFunc // nil: see sessionLogin
@@ -138,7 +139,7 @@ func (p *plan) load(t *testing.T) *config.Config {
 	for name, text := range map[string]string{"pair.pem": pair, "users": "ann" + hash + "bob" + hash, "tenants.csv": cmp.Or(p.tenantsFile, tenantsFile), "error.html": "<p>{status} {reason}", "lb.conf": `
 loadbalancer: {` + p.balancer + ` listeners: [{address: "127.0.0.1:8280", ` + listener + `}], state_dir: state}
 membership: {exec: [{command: ["true"]}]}
-tenants: {identify: [{host: "{tenant}.app.test"}], ` + cmp.Or(p.tenants, "directory: {file: tenants.csv}") + `}
+tenants: {identify: [{host: "{tenant}.app.test"}` + p.identify + `], ` + cmp.Or(p.tenants, "directory: {file: tenants.csv}") + `}
 services: {` + services + "}\n"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)

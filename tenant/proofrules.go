@@ -32,7 +32,8 @@ type JWT struct {
 	Cookie string `key:"cookie,optional" is:"cookie name"`
 	// a query parameter that can have the token too, for WebSockets; the access log hides its value
 	Query string `key:"query,optional" is:"parameter name"`
-	// `HEADER: claim`; members get these claims, and no client can send these headers.
+	// `HEADER: claim`; members get these claims, and no client can send these headers. Those of a service's own rule are
+	// removed only in it and in services that share its domains.
 	// A list of texts without commas arrives as `a,b`, and other lists and objects as JSON. A path cannot lead into a list
 	ClaimHeaders map[string]string `key:"claim_headers,optional" is:"query conditions"`
 	// address of the keys (JWKS), in place of discovery; it can have `{tenant}`

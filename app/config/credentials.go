@@ -141,6 +141,11 @@ func (d *decoder) addIdentify(c *Config, cl *clusterAt, b *block) {
 	}
 }
 
+// claimHeadersOfAll returns the claim_headers of tenants.identify. Members can trust them in a service with its own rules too.
+func (c *Config) claimHeadersOfAll() []string {
+	return (&filter.Config{Identify: c.Tenants.Identify}).LoginHeaders()
+}
+
 // checkKeysFile accepts a missing file, because "jetway tenants key add" creates it.
 func checkKeysFile(path string) error {
 	if isMissing(path) {

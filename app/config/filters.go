@@ -171,6 +171,7 @@ func (d *decoder) tryFilters() {
 // NewFilters creates the filters of all clusters. It takes those that have not changed from the set.
 func (c *Config) NewFilters(set *filter.Set) (*filter.Chains, error) {
 	chains := set.Prepare(readSmallFile)
+	chains.Everywhere = c.claimHeadersOfAll()
 	for id, filters := range c.filters {
 		if err := chains.Add(id, filters.Entries()); err != nil {
 			return nil, err

@@ -63,7 +63,7 @@ func (d *decoder) warnOfLateHeaders(c *Config, clusters []clusterAt) {
 	ofService, ofPool := map[string][]string{}, map[balancer.ClusterID][]string{}
 	for i := range clusters {
 		service, filters := clusters[i].Service, c.filters[clusters[i].Key]
-		ofService[service] = slices.Compact(slices.Sorted(slices.Values(append(ofService[service], filters.LoginHeaders()...))))
+		ofService[service] = slices.Compact(slices.Sorted(slices.Values(append(ofService[service], append(filters.LoginHeaders(), c.claimHeadersOfAll()...)...))))
 	}
 	for i := range clusters {
 		pool := clusters[i].Key.Pool()

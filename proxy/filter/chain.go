@@ -84,6 +84,8 @@ type instance struct {
 
 // Chains are the filters of one configuration. They are of no effect until Set.Commit.
 type Chains struct {
+	Everywhere []string // headers of logins that no client may send to any service
+
 	set         *Set
 	readFile    func(path string) ([]byte, error)
 	instances   map[string][]*instance // by id
@@ -123,6 +125,7 @@ func (c *Chains) Fill(routing *balancer.Config) {
 	for i := range routing.Clusters {
 		cluster := &routing.Clusters[i]
 		cluster.Filters = c.clusters[cluster.Key]
+		services[cluster.Service] = join(services[cluster.Service], balancer.ServiceFilters{LoginHeaders: c.Everywhere})
 		if chain, ok := cluster.Filters.(*Chain); ok {
 			own := chain.ofService
 			if len(cluster.Hosts) == 0 { // a domain that only forward_auth asks inherits request_headers, but they never run
