@@ -38,7 +38,8 @@ type Config struct {
 	// VALUE` to remove it; it runs in the directory of this file, without a shell
 	Command []string `key:"command"`
 	Dir     string   // working directory of Command; empty: that of Jetway
-	// true: the host of each known tenant gets a certificate of its own if no wildcard covers it; this publishes its name
+	// true: the host of each known tenant gets a certificate of its own if no wildcard covers it; this publishes its name. A tenant
+	// that gets the name within a second after a deletion keeps that certificate
 	PerTenant bool `key:"per_tenant"`
 	// largest number of new certificates in a week for hosts of tenants under one registered domain, such as example.com
 	PerDomain int `key:"per_domain,optional" min:"1" missing:"45 at Let's Encrypt and for per_tenant, otherwise no limit"`

@@ -297,9 +297,10 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 		next.RenewAt = advice.SelectedTime
 		m.planAdvice(host, advice.RetryAfter)
 	}
-	isDistrusted := false
+	isDropped := false
 	m.store.update(host, func(r *record) {
-		if isDistrusted = r.distrusts(pending) || r.Order != nil && r.distrusts(r.Order); isDistrusted || before.OnDemand && !r.OnDemand { // the latter: its tenant is deleted
+		// After a pause of this process, another leader can have finished this order, and replaced its certificate as revoked.
+		if isDropped = r.overtakes(&before) || r.distrusts(pending) || r.Order != nil && r.distrusts(r.Order); isDropped {
 			return
 		}
 		if r.Issued != nil && r.Issued.Directory == next.Directory {
@@ -319,8 +320,8 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 			r.RetryAt = now.Add(pause).UTC()
 		}
 	})
-	if isDistrusted {
-		return errDoneElsewhere // the next attempt revokes it
+	if isDropped {
+		return errDoneElsewhere // the next attempt revokes a distrusted one
 	}
 	if err := m.save(); err != nil {
 		m.log.Warn().Err(err).Str("host", host).Msg("cannot save the new certificate; trying again")

@@ -293,6 +293,33 @@ func TestRevocationEndsEarlierOrder(t *testing.T) {
 	}
 }
 
+// TestLateCertificateOfOrder: while this leader was paused, another one has finished its order, and has replaced that certificate.
+func TestLateCertificateOfOrder(t *testing.T) {
+	late, next := issue(t, "a.de", 91), issue(t, "a.de", 92)
+	var m *Manager
+	m, s := fakeAuthority(t, Config{}, func(w http.ResponseWriter, path, _ string) {
+		switch {
+		case path == "/certificate":
+			m.store.update("a.de", func(r *record) { r.Issued, r.Order = next, nil })
+			w.Header().Set("Content-Type", "application/pem-certificate-chain")
+			pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: []byte(late.der)})
+		case strings.HasPrefix(path, "/advice"):
+			io.WriteString(w, `{"suggestedWindow": {"start": "2100-01-01T00:00:00Z", "end": "2100-01-02T00:00:00Z"}}`)
+		default:
+			fmt.Fprintf(w, `{"status": "valid", "certificate": "%s/certificate"}`, strings.TrimSuffix(w.Header().Get("Location"), "/location"))
+		}
+	})
+	base, _, _ := strings.Cut(s.Directory, "/dir")
+	m.store.update("a.de", func(r *record) {
+		r.Order = &order{Directory: s.Directory, URL: base + "/earlier", Key: []byte(late.key)}
+		r.changeIssued(func(i *issued) { i.notBefore = i.notBefore.Add(-100 * 24 * time.Hour) })
+	})
+	m.attempt(t.Context(), s, "a.de")
+	if r := m.store.get("a.de"); r.Issued.der != next.der || r.Failures != 0 {
+		t.Errorf("the late certificate is in use: %t; %+v", r.Issued.der == late.der, r.progress)
+	}
+}
+
 func TestStuckEarlierOrderGetsTwoTries(t *testing.T) {
 	m, s := fakeAuthority(t, Config{}, func(w http.ResponseWriter, path, _ string) {
 		if path == "/earlier" {

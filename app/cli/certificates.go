@@ -31,10 +31,10 @@ If Jetway has refused a renewed file, "jetway status" says why.` + c.Long
 	c.Example = "  jetway certificates\n  jetway certificates renew shop.example.com"
 	c.Args = noArguments
 	renew := certificateCommand("renew HOST", "Order a new certificate for a host now", "/renew")
-	renew.Long = "Orders a new certificate for a host now. Clients get the old one until the new one\nis there." + renew.Long
+	renew.Long = "Orders a new certificate for a host now. Clients get the old one until the new one\nis there. After a start without peers, Jetway orders nothing for 10 minutes." + renew.Long
 	renew.Example = "  jetway certificates renew shop.example.com"
 	revoke := certificateCommand("revoke HOST", "Revoke the certificate of a host and order a new one", "/revoke")
-	revoke.Long = "Tells the authority that others could have the private key of a host. Browsers then\nrefuse the certificate. Jetway orders a new one, with a new key. That waits while\nthe leading peer cannot save, and up to 10 minutes after a start without peers.\n\nRepeat the command after an error, and when a peer that was away is back: it can\nhave a later certificate. The key of the account at the authority stays.\nJetway also revokes what an unfinished order has issued, but after two failures\nit only logs an error." + revoke.Long
+	revoke.Long = "Tells the authority that others could have the private key of a host. Browsers then\nrefuse the certificate. Jetway orders a new one, with a new key. That waits while\nthe leading peer cannot save, and up to 10 minutes after a start without peers.\n\nIt revokes only the certificate in use, not earlier ones. Repeat it after an error.\nA peer that is cut off can have another certificate, so run it there too, or else\nrepeat it when that is back, which revokes only the later of the two. The key of\nthe account at the authority stays. Jetway also revokes what an unfinished order\nhas issued, but after two failures it only logs an error." + revoke.Long
 	revoke.Example = "  jetway certificates revoke shop.example.com"
 	c.AddCommand(renew, revoke)
 	return c
