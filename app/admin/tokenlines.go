@@ -82,7 +82,7 @@ func TokenNotes(text string) (notes []error) {
 		case len(words) == 0:
 		case whyNoToken(words) != "":
 			note(whyNoToken(words) + ", so that line is ignored")
-		case len(words) < 3 && regexp.MustCompile(`(?i)[,;:|=]read$`).MatchString(secretOf(words)):
+		case len(words) < 3 && regexp.MustCompile(`(?i)[,;:|=]["']?read([-_]?only)?["',;]*$`).MatchString(secretOf(words)):
 			note(`a token that ends with "read" without a blank before it, so it has all rights`)
 		case isWords(secretOf(words)):
 			note("plain words, which count as a token")

@@ -52,6 +52,7 @@ func TestTextBesideTokens(t *testing.T) {
 	}
 	f("view "+ann+",read", "has all rights", ann+",read")
 	f("view;"+ann+";READ", "has all rights", "view;"+ann+";READ")
+	f(`"view","`+ann+`","read-only",`, "has all rights", `"view","`+ann+`","read-only",`)
 	f(ann+" deploy-production", "before its name")
 	for _, title := range []string{"[production-operators]", "ProductionOperators:", "github-actions-deploy-k8s-production", "Zugänge_für_Betreiber", "xxxxxxxxxxxxxxxx", "管理者のトークン"} {
 		f(title, "plain words", title)
