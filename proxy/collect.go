@@ -17,11 +17,11 @@ func (r *request) collects() bool {
 }
 
 // explainCollecting describes collectBody like a filter.
-func (r *request) explainCollecting() []filter.Explained {
-	if r.decision.Cluster == nil || !r.collects() {
+func (r *request) explainCollecting(f fault) []filter.Explained {
+	if f != noFault || r.decision.Cluster == nil || !r.collects() {
 		return nil
 	}
-	about := "members get the body with Content-Length, not in chunks; above " + value.FormatSize(r.decision.Cluster.Config.CollectBody) + " it gets 413"
+	about := "replaces Transfer-Encoding by Content-Length when the body has arrived, and refuses more than " + value.FormatSize(r.decision.Cluster.Config.CollectBody)
 	return []filter.Explained{{Key: "collect_body", About: about}}
 }
 

@@ -32,7 +32,7 @@ func TestExplainNamesCollecting(t *testing.T) {
 	f := func(host string, length [2]string, want bool) {
 		t.Helper()
 		e := must(s.Explain(proxy.ExplainRequest{Method: "POST", Target: "/", Headers: [][2]string{{"Host", host}, length}, Client: netip.MustParseAddr("127.0.0.1")}))
-		if got := fmt.Sprint(e.Filters); strings.Contains(got, "above 1MiB it gets 413") != want {
+		if got := fmt.Sprint(e.Filters); strings.Contains(got, "refuses more than 1MiB") != want {
 			t.Errorf("%s, %s: %s", host, length, got)
 		}
 	}

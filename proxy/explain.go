@@ -127,7 +127,7 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 			f = x.attempt.upload.predict(p)
 		}
 	}
-	if e.Filters, e.Proof = append(r.filters.Explain(), r.explainCollecting()...), r.filters.Proof(); f != noFault {
+	if e.Filters, e.Proof = append(r.filters.Explain(), r.explainCollecting(f)...), r.filters.Proof(); f != noFault {
 		i := r.describe(f)
 		r.decision.ExceededLimit = e.ExceededLimit
 		e.Status, e.Reason, e.Text, e.RetryAfter = i.status, i.code, i.text, r.predictRetryAfter(f)
