@@ -57,18 +57,42 @@ func (d *decoder) warnOfInheritedUsers(at *yaml.Node, s *filter.BasicAuth) {
 	}
 }
 
-// warnOfLateHeaders warns of keys that read a header which only members get, because a login or Jetway sets it after routing,
-// or one that Jetway removes.
-func (d *decoder) warnOfLateHeaders(c *Config, clusters []clusterAt) {
-	ofService, ofPool := map[string][]string{}, map[balancer.ClusterID][]string{}
+// loginHeadersByPool returns the headers in which logins tell the members of a pool who the client is.
+func (c *Config) loginHeadersByPool(clusters []balancer.ClusterConfig) map[balancer.ClusterID][]string {
+	ofAll, ofService, ofPool := c.claimHeadersOfAll(), map[string][]string{}, map[balancer.ClusterID][]string{}
 	for i := range clusters {
 		service, filters := clusters[i].Service, c.filters[clusters[i].Key]
-		ofService[service] = slices.Compact(slices.Sorted(slices.Values(append(ofService[service], append(filters.LoginHeaders(), c.claimHeadersOfAll()...)...))))
+		ofService[service] = union(ofService[service], filters.LoginHeaders(), ofAll)
 	}
 	for i := range clusters {
 		pool := clusters[i].Key.Pool()
-		ofPool[pool] = append(ofPool[pool], ofService[clusters[i].Service]...)
+		ofPool[pool] = union(ofPool[pool], ofService[clusters[i].Service])
 	}
+	return ofPool
+}
+
+// LoginHeadersByService returns the headers of logins that no client can send to the members of a service.
+func (c *Config) LoginHeadersByService() map[string][]string {
+	ofPool, ofService := c.loginHeadersByPool(c.Clusters), map[string][]string{}
+	for i := range c.Clusters {
+		cl := &c.Clusters[i]
+		ofService[cl.Service] = union(ofService[cl.Service], ofPool[cl.Key.Pool()])
+	}
+	return ofService
+}
+
+func union(lists ...[]string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+}
+
+// warnOfLateHeaders warns of keys that read a header which only members get, because a login or Jetway sets it after routing,
+// or one that Jetway removes.
+func (d *decoder) warnOfLateHeaders(c *Config, clusters []clusterAt) {
+	all := make([]balancer.ClusterConfig, len(clusters))
+	for i := range clusters {
+		all[i] = clusters[i].ClusterConfig
+	}
+	ofPool := c.loginHeadersByPool(all)
 	ofTenant := []string{c.Proxy.TenantHeaders.Proof}
 	if len(c.Proxy.TrustedProxies) == 0 {
 		ofTenant = append(ofTenant, c.Proxy.TenantHeaders.ID, c.Proxy.TenantHeaders.Name)

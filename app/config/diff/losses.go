@@ -37,6 +37,7 @@ func (d *Changes) compareAccess(before, after *Side) {
 		RenamedFields(before.cfg, after.cfg)) {
 		losses[text] = true
 	}
+	headersBefore, headersAfter := before.cfg.LoginHeadersByService(), after.cfg.LoginHeadersByService()
 	ofRules := config.NewAccessChange(before.cfg, after.cfg)
 	for _, text := range ofRules.SideDoors() {
 		losses[text] = true
@@ -63,6 +64,14 @@ func (d *Changes) compareAccess(before, after *Side) {
 		if from := were[c.before].Service; from != are[c.after].Service {
 			service = fmt.Sprintf("requests that go from service %s to %s: ", from, are[c.after].Service)
 		}
+		for _, text := range lostSettings(were[c.before], are[c.after]) {
+			losses[who+": "+text] = true
+		}
+		for _, name := range headersBefore[were[c.before].Service] {
+			if !slices.ContainsFunc(headersAfter[are[c.after].Service], func(kept string) bool { return strings.EqualFold(kept, name) }) {
+				losses[service+"no login sets the header "+name+" any more, so clients can send it to members"] = true
+			}
+		}
 		ended, changed, opened := ofRules.Lost(c.before, c.after)
 		for _, k := range changed {
 			losses[service+fmt.Sprintf(ruleChanged, k.Key, k.Rule)] = true
@@ -87,6 +96,17 @@ func (d *Changes) compareAccess(before, after *Side) {
 		}
 	}
 	d.Losses = append(d.Losses, slices.Sorted(maps.Keys(losses))...)
+}
+
+// lostSettings names the checks that a cluster switches off.
+func lostSettings(old, next *balancer.ClusterConfig) (losses []string) {
+	if next.MemberTLS.Insecure && !old.MemberTLS.Insecure {
+		losses = append(losses, "with member_tls.insecure, the certificates of members are not checked")
+	}
+	if next.LimitsDryRun && !old.LimitsDryRun {
+		losses = append(losses, "with limits.dry_run, limits and quotas refuse nothing")
+	}
+	return losses
 }
 
 // lostByRoutes names the protection that the routes of Kubernetes get from services.defaults, and lose.
@@ -137,6 +157,18 @@ func allowsMore(old, next *tenant.Plan) bool {
 func lostChecks(before, after *Side) (losses []string) {
 	if old, next := before.cfg.Proxy.TrustedProxies, after.cfg.Proxy.TrustedProxies; len(next) > 0 && (len(old) == 0 || balancer.AllowsMoreClients(old, next)) {
 		losses = append(losses, "trusted_proxies has more addresses, and each can name any address as that of its client")
+	}
+	if old, next := before.cfg.Proxy.TrustedProxies, after.cfg.Proxy.TrustedProxies; len(old) > 0 && (len(next) == 0 || balancer.AllowsMoreClients(next, old)) {
+		losses = append(losses, "trusted_proxies loses addresses; a proxy at one of them counts as the client, also for allow_from, and its headers name no tenant")
+	}
+	for _, next := range after.cfg.Proxy.Listeners {
+		at := slices.IndexFunc(before.cfg.Proxy.Listeners, func(old proxy.ListenerConfig) bool { return old.Name == next.Name || old.Address == next.Address })
+		switch had := at >= 0 && before.cfg.Proxy.Listeners[at].ProxyProtocol; {
+		case next.ProxyProtocol && !had:
+			losses = append(losses, "listener "+next.Name+": with proxy_protocol, whoever reaches it can name any address as that of its client")
+		case had && !next.ProxyProtocol:
+			losses = append(losses, "listener "+next.Name+": without proxy_protocol, a proxy in front counts as the client, also for allow_from")
+		}
 	}
 	if before.table.Tenants().RefuseUnknown() && !after.table.Tenants().RefuseUnknown() {
 		losses = append(losses, "tenants: requests for unknown tenants are no longer refused")

@@ -68,6 +68,9 @@ services: {app: {hosts: ["*.a.test"], `+strings.ReplaceAll(keys, "URL", `"http:/
 	f(api+", allow_from: [10.0.0.0/8]}", api+"}", "d/worker of api: allow_from no longer")
 	f(none, "forward_auth: {url: URL, tenant_header: X-Org}", "d/worker: requests that only name their tenant are no longer in its bill")
 	f(none, "rules: [{path: /a, forward_auth: {url: URL, tenant_header: X-Org}}]", "in the rule for path /a, requests that only name")
+	f(none, "member_tls: {insecure: true}, limits: {dry_run: true}", "d/worker: with limits.dry_run", "d/worker: with member_tls.insecure")
+	f("member_tls: {insecure: true}, limits: {dry_run: true}", none)
+	f("forward_auth: {url: URL, headers: [X-User, X-Role]}", "forward_auth: {url: URL, headers: [x-user]}", "forward_auth has changed", "service app: no login sets the header X-Role")
 	f(none, "identify: [{query: t}]", "no longer in their bills: acme, bank$")
 	f(none, "domains: {d: {}} BESIDE b: {hosts: [bank.a.test], identify: [{query: t}], domains: {e: {}}}", "no longer in their bills: bank$", "no longer in their bills: bank$")
 	f(none, "domains: {d: {}, e: {tenants: [bank], allow_from: [10.0.0.0/8]}}")
@@ -169,8 +172,14 @@ tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv, settin
 	f(refusing, open, "unknown tenants are no longer refused")
 	f(open, behind, "trusted_proxies has more")
 	f(behind, side(plans+"}} BEHIND 10.0.0.0/8", "open", ""), "trusted_proxies has more")
-	f(behind, side(plans+"}} BEHIND 10.1.2.3", "open", ""), "")
-	f(behind, open, "")
+	f(behind, side(plans+"}} BEHIND 10.1.2.3", "open", ""), "counts as the client")
+	f(behind, open, "counts as the client")
+	f(behind, behind, "")
+	wrapped := side(plans+"}}", "open", "")
+	wrapped.cfg.Proxy.Listeners[0].ProxyProtocol = true
+	f(open, wrapped, "with proxy_protocol")
+	f(wrapped, open, "without proxy_protocol")
+	f(wrapped, wrapped, "")
 	listed := side(plans+", tenants: [bank]}}", "", "")
 	name = "renamed"
 	for names, isOpened := range map[string]bool{"bank": true, "bank, renamed": false} {
