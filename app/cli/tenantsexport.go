@@ -79,6 +79,9 @@ get the mode 0640, whatever the umask is.`,
 				return fmt.Errorf("this store has never had a tenant, so it may have lost its folder; %s stays as it is", next.Path)
 			}
 		}
+		if x.count+x.removed.Len() == 0 {
+			fmt.Fprintln(c.ErrOrStderr(), "this store has never had a tenant; if it should have some, check state_dir, whose default depends on the user (warning)")
+		}
 		if err := files.ReplaceAll(0o640, texts); err != nil {
 			return err
 		}

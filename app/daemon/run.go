@@ -68,8 +68,7 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 	warnOfNewName(cfg, log)
 	self := identity{before: before, stateDir: cfg.StateDir}
 	lock, err := before.lockStateDir(cfg.StateDir)
-	hasOnlyCopy := cfg.Tenants.Directory.Store && cfg.Standby == nil && cfg.Store == nil && len(cfg.Proxy.Sites) == 0 // without it, a suspended tenant would be served
-	if err != nil && (needsState || hasOnlyCopy && errors.Is(err, errStateInUse)) {
+	if err != nil && (needsState || lacksOnlyCopy(cfg, err)) {
 		return err
 	} else if err != nil {
 		if errors.Is(err, errStateInUse) { // else it may be read-only, and its orders still count

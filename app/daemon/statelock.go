@@ -43,6 +43,14 @@ func lockStateDir(dir string) (*os.File, error) {
 	return lock, nil
 }
 
+// lacksOnlyCopy reports whether an error of lockStateDir leaves Jetway without its stored tenants, so that it would serve suspended
+// ones. A read-only folder still has them.
+func lacksOnlyCopy(cfg *config.Config, ofLock error) bool {
+	hasOnlyCopy := cfg.Tenants.Directory.Store && cfg.Standby == nil && cfg.Store == nil && len(cfg.Proxy.Sites) == 0
+	_, err := os.Stat(cfg.StateDir)
+	return hasOnlyCopy && (err != nil || errors.Is(ofLock, errStateInUse))
+}
+
 // isLockOf reports whether a lock, which can be nil, is that of the folder that has this path now.
 func isLockOf(lock *os.File, dir string) bool {
 	own, err := lock.Stat()

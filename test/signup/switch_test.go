@@ -178,3 +178,14 @@ func TestSecondJetwayLacksStore(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestStartLacksFolderOfStore is the same for a folder that cannot be made, as in the home of another user.
+func TestStartLacksFolderOfStore(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.WriteFile(t, "other.conf", `{loadbalancer: {name: other, state_dir: /proc/none/state, listeners: [{address: "192.0.2.1:80"}]},
+tenants: {identify: [{host: "{tenant}.a.test"}], directory: {store: true}}, services: {a: {hosts: ["*.a.test"], respond: 200}}}`)
+	_, err := b.run(t, "run", "-c", "other.conf")
+	contains(t, fmt.Sprint(err), "jetway: cannot create state_dir")
+}
