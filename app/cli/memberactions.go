@@ -127,7 +127,8 @@ func weightCommand() *cobra.Command {
 		Use:   "weight MEMBER WEIGHT",
 		Short: "Change a member's share of the load",
 		Long: `Sets the weight of a member, from 1 to 1000. With 0, the member gets its
-announced weight again. Peers share this setting, and it survives a restart.`,
+announced weight again; "jetway drain" ends its traffic. Peers share this setting,
+and it survives a restart.`,
 		Example: "  jetway weight w1 10\n  jetway weight as.shared.domain/w1 0",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 2 || args[0] == "" {

@@ -57,6 +57,7 @@ func sessionsCommand() *cobra.Command {
 		Short: "Count learned sessions",
 		Long: `Shows how many sessions a running Jetway has learned, in total and by member.
 Jetway does not store sessions of affinity mode cookie, so they are not counted.
+A deleted session keeps its place in the total until it would have expired.
 To find a single session of any mode, use "jetway sessions find".`,
 		Example: "  jetway sessions\n  jetway sessions find http://as.example.com/ --cookie -",
 		Args:    noArguments,

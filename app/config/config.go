@@ -89,7 +89,7 @@ type Config struct {
 	// Jetway rejects members and peers with another installation name
 	Installation string `key:"loadbalancer.installation,restart" is:"name" default:"default"`
 	// where Jetway saves state for the next start, such as members, sessions and keys; empty: a folder with the name of
-	// the load balancer in `$STATE_DIRECTORY` (systemd), /var/lib/jetway or ~/.local/state/jetway. Keep it out of folders that a deployment replaces. If Jetway may not enter the folder above it, it runs without its state and orders, and warns.
+	// the load balancer in `$STATE_DIRECTORY` (systemd), /var/lib/jetway or ~/.local/state/jetway. Keep it out of folders that a deployment replaces. If Jetway may not enter the folder above it, it runs without its state and orders, and warns, or fails if only this folder has the stored tenants. With another `HOME` or user, the default is another, empty folder.
 	// If you move or overwrite it while Jetway runs, bills lack its usage without saying so. Restore it and the configuration with their modes and times: Jetway checks no modes, and takes the later file for the newer one.
 	// A start waits for an earlier process that still uses it, and fails a minute after `timeouts.drain`, or at once if that one does not stop and only this folder has the stored tenants. After a restore, a load balancer without peers can be listed twice
 	StateDir string `key:"loadbalancer.state_dir,restart" is:"directory"` // empty: no state is saved, see DisableStateDir
@@ -122,7 +122,7 @@ type Config struct {
 	// of a tenant that would lose a guard: a rule with its name in the path or `Host`, or a host pattern with other guards or rules than its new one. Any guard
 	// of the new name at that place is enough. Jetway looks at one mention of the name, and tries regular expressions only on samples. It misses a name in other
 	// conditions, a tenant without an ID or in SQL or HTTP, and one that the same edit deactivates. Limits and quotas of a plan or rule are no guards, so their loss does not wait. Own hosts count also without their proof; those in SQL or HTTP only
-	// while they are cached, and not after a crash. An upgrade or a normal restart applies such a file. `jetway status` then names the own hosts that a file or the store has lost
+	// while they are cached, and not after a crash. An upgrade or a normal restart applies such a file, but an upgrade refuses to bring a deleted tenant back. `jetway status` then names the own hosts that a file or the store has lost
 	ApplyLargeChanges bool `key:"loadbalancer.apply_large_changes"`
 	// time between two decisions of the scaling policy wso2
 	ScalingInterval time.Duration `key:"loadbalancer.autoscaler_task_interval" default:"60s" min:"1s" max:"1h"`

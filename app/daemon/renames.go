@@ -25,7 +25,7 @@ func (t *tenantComponent) checkRenames(next balancer.Config) error {
 	if len(lost) > most {
 		lost = append(lost[:most], fmt.Sprintf(`and %d more, see "jetway orders"`, len(lost)-most))
 	}
-	return fmt.Errorf("%w; keep it as it is until none is left\n  %s", errEndsOrders, strings.Join(lost, "\n  "))
+	return fmt.Errorf("%w; keep it as it is until none is left, then change it and run jetway reload\n  %s", errEndsOrders, strings.Join(lost, "\n  "))
 }
 
 // checkRenamesSince compares next with the last configuration that has run with its folder for state, by the orders and tenants
