@@ -12,6 +12,7 @@ import (
 
 	"jetway/app/config"
 	"jetway/internal/files"
+	"jetway/internal/store"
 )
 
 // lockFile is the file whose lock says that a process uses the folder for state. It has a byte while that process stops.
@@ -47,8 +48,8 @@ func lockStateDir(dir string) (*os.File, error) {
 // ones. A read-only folder still has them.
 func lacksOnlyCopy(cfg *config.Config, ofLock error) bool {
 	hasOnlyCopy := cfg.Tenants.Directory.Store && cfg.Standby == nil && cfg.Store == nil && len(cfg.Proxy.Sites) == 0
-	_, err := os.Stat(cfg.StateDir)
-	return hasOnlyCopy && (err != nil || errors.Is(ofLock, errStateInUse))
+	_, err := os.Stat(filepath.Join(cfg.StateDir, store.FolderName))
+	return hasOnlyCopy && (cfg.StateDir == "" || err != nil || errors.Is(ofLock, errStateInUse))
 }
 
 // isLockOf reports whether a lock, which can be nil, is that of the folder that has this path now.

@@ -184,8 +184,12 @@ func TestStartLacksFolderOfStore(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
-	b.WriteFile(t, "other.conf", `{loadbalancer: {name: other, state_dir: /proc/none/state, listeners: [{address: "192.0.2.1:80"}]},
+	for _, dir := range []string{"/proc/none/state", "other.conf", "/proc/sys"} { // absent, a file, and read-only without a store
+		b.WriteFile(t, "other.conf", `{loadbalancer: {name: other, state_dir: `+dir+`, listeners: [{address: "192.0.2.1:80"}]},
 tenants: {identify: [{host: "{tenant}.a.test"}], directory: {store: true}}, services: {a: {hosts: ["*.a.test"], respond: 200}}}`)
-	_, err := b.run(t, "run", "-c", "other.conf")
-	contains(t, fmt.Sprint(err), "jetway: cannot create state_dir")
+		_, err := b.run(t, "run", "-c", "other.conf")
+		if text := fmt.Sprint(err); !strings.Contains(text, "jetway: cannot create state_dir") && !strings.Contains(text, "jetway: cannot use state_dir") {
+			t.Errorf("%s: %s", dir, text)
+		}
+	}
 }
