@@ -116,22 +116,40 @@ func LostKeys(old, next *ClusterConfig, guards, nextGuards []Guard) []string {
 	default:
 		lost = append(lost, fmt.Sprint("allow_from ", old.AllowFrom))
 	}
-	if allowsMore(old.Listeners, next.Listeners, func(a, b string) bool { return a == b }) {
+	if allowsMoreListeners(old.Listeners, next.Listeners) {
 		lost = append(lost, fmt.Sprint("listeners ", old.Listeners))
 	}
 	return lost
 }
 
-// AllowsMoreClients is allowsMore for lists of networks.
+// AllowsMoreClients reports whether the next list of networks allows a client that the old one does not. An empty list allows all.
 func AllowsMoreClients(old, next []netip.Prefix) bool {
-	return allowsMore(old, next, func(a, b netip.Prefix) bool { return a.Bits() <= b.Bits() && a.Contains(b.Addr()) })
+	return len(old) > 0 && (len(next) == 0 || slices.ContainsFunc(next, func(n netip.Prefix) bool { return !coverAll(old, n) }))
 }
 
-// allowsMore reports whether the next list allows something that the old one does not. An empty list allows all.
-func allowsMore[T any](old, next []T, covers func(old, next T) bool) bool {
-	return len(old) > 0 && (len(next) == 0 || slices.ContainsFunc(next, func(n T) bool {
-		return !slices.ContainsFunc(old, func(o T) bool { return covers(o, n) })
-	}))
+// coverAll reports whether networks have all addresses of another, alone or together.
+func coverAll(networks []netip.Prefix, whole netip.Prefix) bool {
+	var parts []netip.Prefix
+	for _, p := range networks {
+		if p.Bits() <= whole.Bits() && p.Contains(whole.Addr()) {
+			return true
+		} else if p.Overlaps(whole) {
+			parts = append(parts, p)
+		}
+	}
+	if parts == nil {
+		return false
+	}
+	lower, bits := whole.Masked().Addr(), whole.Bits()
+	octets := lower.AsSlice()
+	octets[bits/8] |= 0x80 >> (bits % 8)
+	upper, _ := netip.AddrFromSlice(octets)
+	return coverAll(parts, netip.PrefixFrom(lower, bits+1)) && coverAll(parts, netip.PrefixFrom(upper, bits+1))
+}
+
+// allowsMoreListeners reports whether the next list has a listener that the old one lacks. An empty list has all.
+func allowsMoreListeners(old, next []string) bool {
+	return len(old) > 0 && (len(next) == 0 || slices.ContainsFunc(next, func(name string) bool { return !slices.Contains(old, name) }))
 }
 
 // ClustersIn returns the clusters of a domain that have this host.

@@ -69,7 +69,7 @@ func (d *Changes) compareAccess(before, after *Side) {
 		}
 		for _, name := range headersBefore[were[c.before].Service] {
 			if !slices.ContainsFunc(headersAfter[are[c.after].Service], func(kept string) bool { return strings.EqualFold(kept, name) }) {
-				losses[service+"no login sets the header "+name+" any more, so clients can send it to members"] = true
+				losses[service+"no login sets the header "+name+" any more, so clients can send it to members unless request_headers removes it"] = true
 			}
 		}
 		ended, changed, opened := ofRules.Lost(c.before, c.after)
@@ -162,7 +162,10 @@ func lostChecks(before, after *Side) (losses []string) {
 		losses = append(losses, "trusted_proxies loses addresses; a proxy at one of them counts as the client, also for allow_from, and its headers name no tenant")
 	}
 	for _, next := range after.cfg.Proxy.Listeners {
-		at := slices.IndexFunc(before.cfg.Proxy.Listeners, func(old proxy.ListenerConfig) bool { return old.Name == next.Name || old.Address == next.Address })
+		at := slices.IndexFunc(before.cfg.Proxy.Listeners, func(old proxy.ListenerConfig) bool { return old.Address == next.Address })
+		if at < 0 {
+			at = slices.IndexFunc(before.cfg.Proxy.Listeners, func(old proxy.ListenerConfig) bool { return old.Name == next.Name })
+		}
 		switch had := at >= 0 && before.cfg.Proxy.Listeners[at].ProxyProtocol; {
 		case next.ProxyProtocol && !had:
 			losses = append(losses, "listener "+next.Name+": with proxy_protocol, whoever reaches it can name any address as that of its client")

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"jetway/app/config"
+	"jetway/proxy"
 	"jetway/tenant"
 )
 
@@ -175,11 +176,19 @@ tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv, settin
 	f(behind, side(plans+"}} BEHIND 10.1.2.3", "open", ""), "counts as the client")
 	f(behind, open, "counts as the client")
 	f(behind, behind, "")
+	halves := side(plans+"}} BEHIND 10.1.0.0/17, 10.1.128.0/18, 10.1.192.0/18", "open", "")
+	f(behind, halves, "")
+	f(halves, behind, "")
+	f(side(plans+"}} BEHIND 10.1.0.0/17, 10.1.192.0/18", "open", ""), behind, "trusted_proxies has more")
 	wrapped := side(plans+"}}", "open", "")
 	wrapped.cfg.Proxy.Listeners[0].ProxyProtocol = true
 	f(open, wrapped, "with proxy_protocol")
 	f(wrapped, open, "without proxy_protocol")
 	f(wrapped, wrapped, "")
+	two, swapped := side(plans+"}}", "open", ""), side(plans+"}}", "open", "")
+	two.cfg.Proxy.Listeners = []proxy.ListenerConfig{{Name: "a", Address: ":80"}, {Name: "b", Address: ":81", ProxyProtocol: true}}
+	swapped.cfg.Proxy.Listeners = []proxy.ListenerConfig{{Name: "b", Address: ":80"}, {Name: "a", Address: ":81", ProxyProtocol: true}}
+	f(two, swapped, "")
 	listed := side(plans+", tenants: [bank]}}", "", "")
 	name = "renamed"
 	for names, isOpened := range map[string]bool{"bank": true, "bank, renamed": false} {
