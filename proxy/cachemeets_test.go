@@ -445,6 +445,7 @@ func TestCompressedCopyKeepsVary(t *testing.T) {
 	s := start(t, plan{app: lasting(), services: `app: {hosts: [app.test], cache: true, compress: {min_size: 1B}, response_headers: {Vary: Origin}, domains: {web: {}}}`})
 	for _, result := range []string{"stored", hit} {
 		s.want("GET /\nAccept-Encoding: gzip", result, "Vary: Origin, Accept-Encoding")
+		s.want("GET /?Content-Encoding=br&Vary=Accept-Encoding\nAccept-Encoding: br", result, "Vary: Origin, Accept-Encoding")
 		s.awaitIdle()
 	}
 }
@@ -557,6 +558,19 @@ func TestErrorWithoutPageVaries(t *testing.T) {
 	}})
 	s.want("GET /missing", "status 404", "Vary: Accept")
 	s.want("GET /", "status 200", "!Vary")
+}
+
+func TestCachedErrorWithoutPageVaries(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], cache: true, pages: {member_errors: "404"}, response_headers: {Vary: Origin}, domains: {web: {}}}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Cache-Control", "max-age=600")
+			http.NotFound(w, r)
+		}})
+	for _, result := range []string{"stored", hit} {
+		s.want("GET /", result, "status 404", "Vary: Origin, Accept")
+		s.awaitIdle()
+	}
 }
 
 // TestPrivateForCachesInFront: some prefer their own header to Cache-Control.

@@ -176,6 +176,9 @@ func (a *attempt) requestsAgain(rest []byte) bool {
 
 // isMemberHost reports whether host is the member's address or DNS name.
 func isMemberHost(m *balancer.Member, host []byte) bool {
+	if ipv4, isMapped := strings.CutPrefix(m.Host, "::ffff:"); isMapped && string(host) == ipv4 {
+		return true
+	}
 	return http1.SameHost(host, []byte(m.Host)) || http1.EqualFold(host, []byte(m.CertificateName()))
 }
 

@@ -47,18 +47,19 @@ func TestPageWithStatusLine(t *testing.T) {
 
 func TestMistakesInPagesCORSAndCompress(t *testing.T) {
 	for keys, want := range map[string]string{
-		"pages: typo.html":                                      "has {tennant} in line 2, which is no placeholder",
-		"pages: {for: {503: latin.html}}":                       "UTF-8",
-		"pages: {for: {503: c.html}}":                           "cannot be read",
-		"pages: {for: {no_members: a.html}}":                    `"no_members" is neither the status nor the reason`,
-		"pages: {member_errors: 200-599}":                       "statuses from 400 to 599",
-		"cors: [app.example.com]":                               "a scheme and a host",
-		"cors: [https://example.com/app]":                       "without a path",
-		"cors: ['https://*example.com']":                        "a scheme and a host",
-		"cors: true":                                            "allow_origins",
-		"compress: [deflate]":                                   "zstd, br or gzip",
-		"compress: {types: [html]}":                             "a media type",
-		"compress: {encodings: []}":                             "is empty",
+		"pages: typo.html":                               "has {tennant} in line 2, which is no placeholder",
+		"pages: {for: {503: latin.html}}":                "UTF-8",
+		"pages: {for: {503: c.html}}":                    "cannot be read",
+		"pages: {for: {no_members: a.html}}":             `"no_members" is neither the status nor the reason`,
+		"pages: {member_errors: 200-599}":                "statuses from 400 to 599",
+		"cors: [app.example.com]":                        "a scheme and a host",
+		"cors: [https://example.com/app]":                "without a path",
+		"cors: ['https://*example.com']":                 "a scheme and a host",
+		"cors: {allow_origins: ['https://bücher.test']}": "xn--",
+		"cors: true":                "allow_origins",
+		"compress: [deflate]":       "zstd, br or gzip",
+		"compress: {types: [html]}": "a media type",
+		"compress: {encodings: []}": "is empty",
 		"cors: {allow_origins: ['*'], allow_credentials: true}": "every site",
 	} {
 		if _, err := loadWithPages(t, keys, ""); !strings.Contains(fmt.Sprint(err), "f:13:") || !strings.Contains(err.Error(), want) {

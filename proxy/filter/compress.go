@@ -161,10 +161,8 @@ func (c *compressor) choose(x *Exchange) *encoding {
 	if h.Status == 304 && !x.Own {
 		c.confirm(x)
 	}
-	if x.Own { // response_headers can have replaced what the cache has stored
-		if _, encoded := h.Field("content-encoding", 0); encoded >= 0 {
-			vary(x, "Accept-Encoding")
-		}
+	if _, encoded := h.Field("content-encoding", 0); encoded >= 0 { // response_headers can have replaced the Vary of the member or the cache
+		vary(x, "Accept-Encoding")
 	}
 	if x.Own || h.Status < 200 || h.Status == 204 || h.Status == 205 || h.Status == 304 || !c.hasType(h) || !mayChange(h) {
 		return nil
