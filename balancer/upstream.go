@@ -110,11 +110,6 @@ type endpointKind struct {
 	MemberTLS   MemberTLS
 }
 
-// KeepsConnections reports whether a connection that is opened in advance can serve a request.
-func (e *Endpoint) KeepsConnections() bool {
-	return !e.NoKeepAlive && !(e.TLS && e.MemberTLS.HostAsSNI)
-}
-
 // OtherAddress returns host:port with Member.OtherHost; empty: there is none.
 func (e *Endpoint) OtherAddress() string {
 	if e.Upstream == nil || e.Upstream.Member().OtherHost == "" {

@@ -8,7 +8,6 @@ import (
 
 	"jetway/internal/connlimit"
 	"jetway/internal/loop"
-	"jetway/proxy/tcp"
 )
 
 // How Jetway makes its clients reconnect, so that another load balancer can
@@ -116,50 +115,4 @@ func (s *Server) ConnectionCounts() (connections, tunnels int) {
 // response.
 func (c *clientConn) closesAfterResponse() bool {
 	return c.acceptsNoRequests() || c.server.keepAlives.Load() != keepAlivesOn
-}
-
-// advanceDialTimeout is the timeout for connections that are opened in advance.
-const advanceDialTimeout = 2 * time.Second
-
-// advanceIdleTimeout ends such a connection before its first keep-alive probe, which comes after 10 s. Apache lets
-// its kernel hold a connection back until data arrives (TCP_DEFER_ACCEPT). Newer versions of Linux reply to the probe,
-// and then drop all data for up to 20 s, because it echoes the timestamp of that reply.
-const advanceIdleTimeout = 7 * time.Second
-
-// KeepMembersConnected keeps a connection open to every endpoint until ctx
-// ends. When this load balancer takes over the virtual address, the first
-// requests need not wait for new connections.
-func (s *Server) KeepMembersConnected(ctx context.Context) error {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
-		now := time.Now().UnixNano()
-		for p := range s.endpointPools() {
-			if ctx.Err() != nil || !p.endpoint.KeepsConnections() || !p.needsConnection() || p.endpoint.Upstream.Status(now).State != "up" {
-				continue
-			}
-			p.connectInAdvance(tcp.WithLoops(ctx, s.loops), min(advanceDialTimeout, s.activeConfig.Load().Timeouts.Connect))
-		}
-	}
-}
-
-// connectInAdvance adds an idle connection. Health checks and requests will find and report problems.
-func (p *endpointPool) connectInAdvance(ctx context.Context, timeout time.Duration) {
-	if mc, err := p.get(ctx, timeout, true, nil); err == nil {
-		mc.keepFor(advanceIdleTimeout)
-		mc.returnToPool(time.Now())
-	}
-}
-
-// needsConnection reports whether the endpoint has no connection, but can open
-// one.
-func (p *endpointPool) needsConnection() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.openConns == 0 && !p.closed && (p.tls == nil || p.tls.err == nil)
 }

@@ -204,7 +204,5 @@ func (mc *memberConn) setIdleTimeout(n int) {
 	if n > 0 {
 		mc.hasNamedTimeout = true
 		mc.keepFor(max(time.Duration(n)*time.Second-time.Second, 500*time.Millisecond))
-	} else if mc.idleTimeout() == advanceIdleTimeout { // it is no longer unused
-		mc.keepFor(idleTimeoutDefault)
 	}
 }

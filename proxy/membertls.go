@@ -202,10 +202,17 @@ func (p *endpointPool) eachHostPool(f func(*endpointPool)) {
 	}
 }
 
+// isUnused reports whether the endpoint has no connection, but can open one.
+func (p *endpointPool) isUnused() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.openConns == 0 && !p.closed && (p.tls == nil || p.tls.err == nil)
+}
+
 // expireHostPools closes the expired connections of all hosts, and removes the pools without any.
 func (p *endpointPool) expireHostPools(now time.Time) {
 	p.eachHostPool(func(own *endpointPool) {
-		if own.closeExpired(now); own.needsConnection() {
+		if own.closeExpired(now); own.isUnused() {
 			p.tls.byHost.Delete(own.tls.host)
 			own.Close()
 		}

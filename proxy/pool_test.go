@@ -105,24 +105,6 @@ func TestPoolDropsWhatIsNotSilent(t *testing.T) {
 	}
 }
 
-// TestUnusedConnectionEndsBeforeItsProbe: see advanceIdleTimeout.
-func TestUnusedConnectionEndsBeforeItsProbe(t *testing.T) {
-	p := testPool(t, hold)
-	if p.connectInAdvance(t.Context(), far); p.idleConns == nil {
-		t.Fatal("no connection is ready")
-	}
-	if p.closeExpired(time.Now().Add(10*time.Second - 2*sweepInterval)); p.idleConns != nil {
-		t.Fatal("the connection stays until the kernel sends a probe")
-	}
-	p.connectInAdvance(t.Context(), far)
-	mc := mustGet(t, p)
-	mc.setIdleTimeout(0) // as after a response
-	mc.returnToPool(time.Now())
-	if p.closeExpired(time.Now().Add(10 * time.Second)); p.idleConns != mc {
-		t.Fatal("a used connection ends as early")
-	}
-}
-
 func TestPoolSweepsTheOld(t *testing.T) {
 	p := testPool(t, hold)
 	mc := mustGet(t, p)

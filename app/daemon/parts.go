@@ -250,7 +250,6 @@ func (lb *loadBalancer) components() []component {
 			warnings: lb.replication.address.Warnings},
 			component{name: "keys of peers", prepare: lb.replication.keys.prepareChange, warnings: lb.replication.keys.warnings},
 			component{name: "traffic of peers", metrics: lb.traffic.Metrics()},
-			component{name: "ready connections", stage: stageBackground, run: lb.server.KeepMembersConnected},
 			component{name: "cache changes", stage: stageBackground, run: lb.sendCacheChanges})
 	}
 	return append(list, lb.ingressComponents()...)
