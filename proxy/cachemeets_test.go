@@ -446,6 +446,7 @@ func TestCompressedCopyKeepsVary(t *testing.T) {
 	for _, result := range []string{"stored", hit} {
 		s.want("GET /\nAccept-Encoding: gzip", result, "Vary: Origin, Accept-Encoding")
 		s.want("GET /?Content-Encoding=br&Vary=Accept-Encoding\nAccept-Encoding: br", result, "Vary: Origin, Accept-Encoding")
+		s.want("GET /plain", result, "Vary: Origin, Accept-Encoding")
 		s.awaitIdle()
 	}
 }

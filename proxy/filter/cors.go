@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode"
 	"time"
+	"unicode"
 
 	"jetway/internal/problem"
 	"jetway/proxy/http1"
@@ -43,7 +43,7 @@ func ParseOrigin(s string) (string, error) {
 	switch {
 	case s == "*", s == ownHosts:
 		return s, nil
-	case strings.ContainsFunc(s, func(c rune) bool { return c > unicode.MaxASCII }):
+	case strings.Count(s, "/") == 2 && strings.ContainsFunc(s, func(c rune) bool { return c > unicode.MaxASCII }):
 		return "", problem.New("", "the host in its xn-- form, as browsers send it")
 	case !regexp.MustCompile(`^[a-z][a-z0-9+.-]*://((\*\.)?[\w-]+(\.[\w-]+)*|\[[0-9a-f:]+\])(:[1-9][0-9]{0,4})?$`).MatchString(s):
 		return "", problem.New("", `a scheme and a host without a path, such as https://app.example.com or https://*.example.com, or own_hosts, or "*"`)

@@ -173,7 +173,7 @@ func (p *Pages) facts(x *Exchange) (f PageFacts, ok bool) {
 	status := x.Response.Status
 	isListed := slices.ContainsFunc(p.MemberErrors, func(r balancer.StatusRange) bool { return status >= r.Lo && status <= r.Hi })
 	if status < 400 || !x.Request.WantsPage() {
-		if isListed && (!x.Own || x.Reason == "") { // a CDN must not give it to browsers, also not when it is from the cache
+		if isListed && !x.Own { // a CDN must not give it to browsers
 			vary(x, "Accept")
 		}
 		return f, false
