@@ -162,7 +162,7 @@ func lostChecks(before, after *Side) (losses []string) {
 		losses = append(losses, "trusted_proxies loses addresses; a proxy at one of them counts as the client, also for allow_from, and its headers name no tenant")
 	}
 	for _, next := range after.cfg.Proxy.Listeners {
-		at := slices.IndexFunc(before.cfg.Proxy.Listeners, func(old proxy.ListenerConfig) bool { return old.Address == next.Address })
+		at := slices.IndexFunc(before.cfg.Proxy.Listeners, func(old proxy.ListenerConfig) bool { return sameAddress(old.Address, next.Address) })
 		if at < 0 {
 			at = slices.IndexFunc(before.cfg.Proxy.Listeners, func(old proxy.ListenerConfig) bool { return old.Name == next.Name })
 		}
@@ -177,6 +177,12 @@ func lostChecks(before, after *Side) (losses []string) {
 		losses = append(losses, "tenants: requests for unknown tenants are no longer refused")
 	}
 	return losses
+}
+
+// sameAddress reports whether two listeners have one address. That of all interfaces has three spellings.
+func sameAddress(a, b string) bool {
+	short := func(s string) string { return strings.TrimPrefix(strings.TrimPrefix(s, "0.0.0.0"), "[::]") }
+	return short(a) == short(b)
 }
 
 // compareNetworks names the tenants that lose allowed networks by another plan or their own settings. lostNetworks has the others.
@@ -212,7 +218,7 @@ func lostClientCerts(before, after *Side) (losses []string) {
 		demands, isNew, allDid := next.TLS != nil && next.TLS.RequireClientCert, true, len(before.cfg.Proxy.Listeners) > 0
 		for _, old := range before.cfg.Proxy.Listeners {
 			did := old.TLS != nil && old.TLS.RequireClientCert
-			if allDid = allDid && did; old.Name != next.Name && old.Address != next.Address {
+			if allDid = allDid && did; old.Name != next.Name && !sameAddress(old.Address, next.Address) {
 				continue
 			}
 			if isNew = false; did && !demands {

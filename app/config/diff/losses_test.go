@@ -187,7 +187,7 @@ tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv, settin
 	f(wrapped, wrapped, "")
 	two, swapped := side(plans+"}}", "open", ""), side(plans+"}}", "open", "")
 	two.cfg.Proxy.Listeners = []proxy.ListenerConfig{{Name: "a", Address: ":80"}, {Name: "b", Address: ":81", ProxyProtocol: true}}
-	swapped.cfg.Proxy.Listeners = []proxy.ListenerConfig{{Name: "b", Address: ":80"}, {Name: "a", Address: ":81", ProxyProtocol: true}}
+	swapped.cfg.Proxy.Listeners = []proxy.ListenerConfig{{Name: "b", Address: "0.0.0.0:80"}, {Name: "a", Address: "[::]:81", ProxyProtocol: true}}
 	f(two, swapped, "")
 	listed := side(plans+", tenants: [bank]}}", "", "")
 	name = "renamed"
