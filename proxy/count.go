@@ -26,6 +26,7 @@ type counted struct {
 	status   bool
 	admitted bool // by a quota
 	keptOut  bool // a guard has ended it (a login, CORS or the client's address), or it has ended before its login
+	gaveUp   bool // its client has left while a pause held it
 	isHidden bool // the cache has responded in place of a failure
 
 	queueTime, memberTime time.Duration
@@ -145,7 +146,9 @@ func (x *exchange) countEnd(total time.Duration) {
 	switch {
 	case x.fault == noFault:
 	case x.fault == clientGone:
-		s.Reason = x.fault.code()
+		if s.Reason = x.fault.code(); c.gaveUp { // no limit has seen it, so clients that try again could use up a quota
+			s.Counts[meter.Refused] = 1
+		}
 	case x.response.started:
 		s.Reason, s.Failed = r.describe(x.fault).code, x.fault.endedBy() == "member"
 	case status >= 400:
@@ -170,7 +173,7 @@ func (x *exchange) countEnd(total time.Duration) {
 	}
 	r.addReceived(&s, 0)
 	r.addSent(&s, &x.response, 0)
-	r.count(&s, r.reply == nil || r.reply.Reason != "" || r.filters.CacheResult() == cache.Revalidated.String())
+	r.count(&s, !c.gaveUp && (r.reply == nil || r.reply.Reason != "" || r.filters.CacheResult() == cache.Revalidated.String()))
 }
 
 // countUnseen counts a result that no client gets, because the cache has hidden it or has asked for it. Otherwise a broken

@@ -128,6 +128,9 @@ func (x *exchange) forwardHere(table *balancer.Table) fault {
 	if f := r.awaitShortBody(); f != noFault {
 		return f
 	}
+	if r.bodyTooLarge() { // it must not wait for a member, or start one
+		return bodyTooLarge
+	}
 	table, f := r.beginShare(table)
 	if f != noFault {
 		return f

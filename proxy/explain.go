@@ -150,6 +150,9 @@ func (x *exchange) predict(e *Explanation) fault {
 	if r.isForeign() {
 		return wrongSite
 	}
+	if r.decision.Cluster != nil && r.predictLimits() == bodyTooLarge {
+		return bodyTooLarge
+	}
 	if f == noFault {
 		f = r.predictMember(e)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"jetway/tenant/meter"
 	"jetway/tenant/orders"
 	"jetway/test/harness"
 )
@@ -124,5 +125,36 @@ func TestLateRequestInUpgrade(t *testing.T) {
 		}
 	case <-time.After(harness.ClientTimeout):
 		t.Error("it waits without a limit")
+	}
+}
+
+func TestRequestAbandonedInPauseIsRefused(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "pause: {time: 10m}", services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`})
+	s.order(orders.Record{ChangedAt: 1, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Holding}})
+	c := s.dial()
+	c.send("POST acme.app.test/")
+	harness.Eventually(t, "it is held", func() bool { return s.HeldRequests()["acme"] == 1 })
+	c.Close()
+	var requests, refused uint64
+	harness.Eventually(t, "it is counted", func() bool {
+		s.Meter().TakeUsage(func(_ *meter.Tenant, _ string, c *meter.Counts, _ meter.Amounts) {
+			requests, refused = requests+c.Requests(), refused+c[meter.Refused]
+		})
+		return requests > 0
+	})
+	if requests != 1 || refused != 1 {
+		t.Errorf("%d of %d are refused", refused, requests)
+	}
+}
+
+func TestLargeBodyAwaitsNoMember(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: ["*.app.test"], limits: {body: 100B}, min_app_instances: 0, autoscale: {driver: {exec: {start: ["true"], stop: ["true"]}}}, domains: {web: {}}}`})
+	s.router.SetMembers(nil)
+	const request = "POST acme.app.test/\nContent-Length: 200"
+	s.want(request, "status 413")
+	if e := s.explain(request); e.Status != 413 || e.MaxQueueTime != 0 {
+		t.Errorf("explained with %d after %s", e.Status, e.MaxQueueTime)
 	}
 }

@@ -112,6 +112,7 @@ func (x *exchange) findDomain() (f fault) {
 				return f
 			}
 			if f = r.hold(table, heldSince); f != noFault {
+				r.counted.gaveUp = f == clientGone
 				break
 			}
 		}
