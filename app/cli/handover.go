@@ -36,7 +36,8 @@ If keepalived has stopped at the peer, clients wait about 6 seconds, and the
 command fails. Only the status of that peer warns of it.
 
 Three seconds later, this load balancer can hold the address again. It takes the
-address back only if the peer fails.`,
+address back only if the peer fails. If you hand it back sooner, clients wait
+for the rest of that time.`,
 		Example: `  jetway handover
   jetway handover --drain 30s`,
 		Args: noArguments,

@@ -113,7 +113,7 @@ func (a *Address) moveClients(ctx context.Context, m clientMove) (r HandoverResu
 	if !pause(ctx, m.drain) {
 		return r, ctx.Err()
 	}
-	if err = a.drainConnections(ctx, m, &r); err == nil {
+	if err = a.drainForPeer(ctx, m, &r); err == nil {
 		// Without the address, clients would wait for the end of these connections in vain.
 		a.traffic.CloseClientConnections(a.cfg.VirtualAddress.Addr())
 		err = a.move(&r)
@@ -209,6 +209,29 @@ func (a *Address) checkPeers() error {
 	return fmt.Errorf("%w: no peer can take over: %s", ErrHandoverRefused, strings.Join(why, "; "))
 }
 
+// drainForPeer is drainConnections that succeeds only if a peer can still take over at its end, unless Jetway stops anyway.
+func (a *Address) drainForPeer(ctx context.Context, m clientMove, r *HandoverResult) error {
+	for began := time.Now(); ; {
+		if err := a.drainConnections(ctx, m, r); err != nil || m.stopsAfter || a.hasMoved() {
+			return err
+		}
+		err := a.checkPeers()
+		if err == nil || time.Since(began) > m.requestWait+warmTimeout {
+			return err
+		}
+		a.ResumeNewConnections()
+		a.traffic.DisableKeepAlives(false)
+		a.traffic.DisableKeepAlives(true)
+		a.awaitPeers(ctx, warmTimeout)
+		if err := a.checkPeers(); err != nil {
+			return err
+		}
+	}
+}
+
+// hasMoved reports whether keepalived has already given the address to a peer, so that the connections here cannot finish.
+func (a *Address) hasMoved() bool { return a.active.Load() == activeNo && a.activePeer() != "" }
+
 // drainConnections waits until no client connection is left. It delays new
 // connections for a moment at a time. If some connections stay in use, it
 // accepts the new ones and tries again, until requestWait is over.
@@ -241,7 +264,7 @@ func (a *Address) drainConnections(ctx context.Context, m clientMove, r *Handove
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case busy == 0 || late && m.force:
+		case busy == 0 || late && m.force || a.hasMoved():
 			if busy > 0 {
 				r.Remarks = append(r.Remarks, inUse)
 			} else if tunnels > 0 {

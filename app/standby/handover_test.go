@@ -57,3 +57,17 @@ func TestHandoverAwaitsPeerThatIsBehind(t *testing.T) {
 		}
 	}
 }
+
+// TestHandoverNeedsPeerAtItsEnd: only a stop gives up the address when the peer has gone meanwhile.
+func TestHandoverNeedsPeerAtItsEnd(t *testing.T) {
+	for stopsAfter, want := range map[bool]error{false: ErrHandoverRefused, true: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			ended := make(chan struct{})
+			close(ended)
+			a := NewAddress(Config{}, "", &Mesh{}, noClients{}, ended, zerolog.Nop())
+			if err := a.drainForPeer(t.Context(), clientMove{requestWait: time.Second, stopsAfter: stopsAfter}, new(HandoverResult)); !errors.Is(err, want) {
+				t.Errorf("stops %t: %v", stopsAfter, err)
+			}
+		})
+	}
+}

@@ -169,6 +169,24 @@ func TestHandoverToPeerWithoutKeepalived(t *testing.T) {
 	active.takesOver(t)
 }
 
+// TestHandoverToPeerThatGoes: the peer was ready at the start, and is out of reach before the address moves.
+func TestHandoverToPeerThatGoes(t *testing.T) {
+	onlyLong(t)
+	w := newWorld(t, setup{})
+	w.settled()
+	active, other := w.active()
+	said := make(chan string, 1)
+	go func() {
+		out, _ := active.command("handover", "--drain", "5s")
+		said <- out
+	}()
+	harness.Eventually(t, "the handover has begun", func() bool { return strings.Contains(active.guard.text(), "moving clients") })
+	other.guard.stop()
+	if out := <-said; !strings.Contains(out, "no peer can take over") || !active.has() {
+		t.Errorf("handover: %s", out)
+	}
+}
+
 // TestHandoverWithoutRights: without CAP_NET_ADMIN, a handover loses almost no
 // request, and says what it did instead. A request that does not end prevents
 // it, unless it is forced.
