@@ -64,7 +64,7 @@ func TestHandoverNeedsPeerAtItsEnd(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ended := make(chan struct{})
 			close(ended)
-			a := NewAddress(Config{}, "", &Mesh{}, noClients{}, ended, zerolog.Nop())
+			a := NewAddress(Config{}, "", &Mesh{opts: Options{Status: func() Status { return Status{} }}}, noClients{}, ended, zerolog.Nop())
 			if err := a.drainForPeer(t.Context(), clientMove{requestWait: time.Second, stopsAfter: stopsAfter}, new(HandoverResult)); !errors.Is(err, want) {
 				t.Errorf("stops %t: %v", stopsAfter, err)
 			}
