@@ -499,3 +499,12 @@ func TestSecondValueBeforeWiderHost(t *testing.T) {
 		}
 	}
 }
+
+// TestRewriteTargetWithFinalMark: in nginx it drops the query. It must not become a part of a value.
+func TestRewriteTargetWithFinalMark(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("own", "ImplementationSpecific /d/(.*) a", "rewrite-target", "/i?p=$1?")
+	if got := string(w.explain("/d/x").MemberHeaders); !strings.HasPrefix(got, "GET /i?p=x HTTP") {
+		t.Error(got)
+	}
+}

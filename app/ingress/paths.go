@@ -402,7 +402,7 @@ func (p *parsedIngress) addFilters(in *ingress, path *parsedPath, written string
 	case hasVariable(target):
 		return errors.New("rewrite-target has a variable other than $1 to $9")
 	case target != "" || host != "":
-		f.URLRewrite = &filter.URLRewrite{Path: filter.NewPath{Full: target}, Hostname: host}
+		f.URLRewrite = &filter.URLRewrite{Path: filter.NewPath{Full: strings.TrimSuffix(target, "?")}, Hostname: host}
 	}
 	return p.addForwardAuth(f, in, path.host, v, own.input)
 }

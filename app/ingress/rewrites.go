@@ -59,7 +59,9 @@ func (p *parsedIngress) addRewritten(in *ingress, path *parsedPath, own *snippet
 			if one.filters.Redirect, err = parseRedirect(target, r.status, !dropsQuery); err != nil {
 				return fmt.Errorf("rewrite is wrong; expected %w", err)
 			}
-		case r.status != "", dropsQuery, hasVariable(target):
+		case r.status != "":
+			return fmt.Errorf("rewrite to %.60q is not supported, because a redirect cannot join two queries; a ? at its end drops that of the client", r.target)
+		case dropsQuery, hasVariable(target):
 			return fmt.Errorf("rewrite to %.60q is not supported", r.target)
 		case path.backend == nil:
 			one.filters.Respond = &filter.Respond{Status: 404}

@@ -20,7 +20,7 @@ import (
 type Settings struct {
 	// Jetway serves the IngressClasses and GatewayClasses that name this controller
 	Controller string `key:"controller" default:"jetway.dev/controller"`
-	// more classes of Ingress objects to serve, such as nginx
+	// more classes of Ingress objects to serve, such as nginx. Unlike in nginx, a `?` at the end of `rewrite-target` does not drop the query
 	Classes []string `key:"classes" is:"name"`
 	// where Jetway reads objects; empty: in all namespaces. While Jetway lacks the rights for one that exists, a start keeps the saved routes of all, and warns
 	Namespaces []string `key:"namespaces" is:"name"`

@@ -43,7 +43,7 @@ func (p NewPath) check() error {
 	case p.Prefix != "" && p.Full != "":
 		return problem.New("it has replace_prefix_match and replace_full_path", "one of them")
 	case path != "" && (!http1.ValidPath([]byte(path)) || tenant.PathAmbiguity([]byte(path)) != "" || strings.Contains(path, "//") || strings.ContainsAny(path, `\{}`)):
-		return problem.New(fmt.Sprintf("%q cannot be the new path", path), "a path such as /v2, without placeholders, and empty or dot segments; only replace_full_path can have a query")
+		return problem.New(fmt.Sprintf("%q cannot be the new path", path), "a path such as /v2, without placeholders, and empty or dot segments; for a query, replace_full_path of url_rewrite, or url of redirect_to")
 	}
 	return nil
 }
