@@ -471,7 +471,8 @@ func TestVaryOnTenantOfHeader(t *testing.T) {
 		services: `app: {hosts: [app.test], identify: [{path: "/t/{tenant}"}, {header: X-Tenant-Slug}, {cookie: org}], domains: {web: {}}, affinity: {mode: none},
 			request_headers: {Accept-Encoding: gzip, X-Database: main}}`})
 	const header, cookie = "\nX-Tenant-Slug: acme", "\nCookie: org=acme"
-	for _, vary := range []string{"X-Org-Id" + header, "X-Org-Id" + cookie, "X-Org-Id", "X-Database" + header, "X-Org-Id,Cookie" + cookie} {
+	for _, vary := range []string{"X-Org-Id" + header, "X-Org-Id" + cookie, "X-Org-Id", "X-Database" + header, "X-Org-Id,Cookie" + cookie,
+		"X-Tenant-Slug&Vary=X-Org-Id" + header} {
 		s.want("GET /?Vary="+vary, "status 200", "private")
 	}
 	for _, vary := range []string{"X-Tenant-Slug" + header, "X-Org-Id,X-Tenant-Slug" + header, "Accept-Encoding" + cookie} {

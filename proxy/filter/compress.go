@@ -329,12 +329,22 @@ func hasText(h *http1.Header, name, text string) bool {
 // vary tells caches that the response depends on a header of the request. Some read only one Vary header, so
 // it joins them.
 func vary(x *Exchange, name string) {
-	h, before := &x.Response.Header, make([]byte, 0, 64)
+	h, before, isNamed := &x.Response.Header, make([]byte, 0, 64), false
 	for item := range items(h, "vary") {
-		if http1.EqualFold(item, name) || string(item) == "*" {
-			return
-		}
+		isNamed = isNamed || http1.EqualFold(item, name) || string(item) == "*"
 		before = append(append(before, item...), ", "...)
 	}
-	x.SetResponseHeader("Vary", string(before)+name)
+	if !isNamed {
+		x.SetResponseHeader("Vary", string(before)+name)
+	} else if hasSeveral(h, "vary") {
+		x.SetResponseHeader("Vary", string(before[:len(before)-len(", ")]))
+	}
+}
+
+func hasSeveral(h *http1.Header, name string) bool {
+	_, next := h.Field(name, 0)
+	if next >= 0 {
+		_, next = h.Field(name, next)
+	}
+	return next >= 0
 }

@@ -15,6 +15,9 @@ func (id *identify) varyOnCredentials(x *Exchange) {
 	if m := string(x.Request.Method); !x.login.carries || x.login.ignored || x.Response.Status < 200 || m != "GET" && m != "HEAD" {
 		return
 	}
+	if _, at := x.Response.Field("vary", 0); at < 0 && x.Response.Status == 304 { // ours would replace the whole list that a cache has
+		return
+	}
 	for _, p := range id.places {
 		if p.kind == inHeader && !p.isAuthorization() {
 			vary(x, p.name)
@@ -25,8 +28,8 @@ func (id *identify) varyOnCredentials(x *Exchange) {
 // VariesOnIdentity reports whether a response says that it depends on a header which Jetway has taken from a credential, a login
 // or a header that Vary lacks.
 func (r *Runner) VariesOnIdentity(h *http1.Response, of *tenant.Found, rules *http1.Rules) bool {
-	isLacking := func(header string) bool {
-		return !variesOn(h, func(name []byte) bool { return http1.EqualFold(name, header) })
+	isLacking := func(header string) bool { // nginx reads only the last line
+		return hasSeveral(&h.Header, "vary") || !variesOn(h, func(name []byte) bool { return http1.EqualFold(name, header) })
 	}
 	return (r.login.verified || r.login.passed || of.DependsOnHeader(isLacking)) && variesOn(h, func(name []byte) bool {
 		return isOneOf(name, rules.TenantHeaders[0], rules.TenantHeaders[1], rules.ProofHeader) || !isOneOf(name, "accept-encoding") &&
