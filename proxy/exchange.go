@@ -128,7 +128,7 @@ func (x *exchange) forwardHere(table *balancer.Table) fault {
 	if f := r.awaitShortBody(); f != noFault {
 		return f
 	}
-	if r.bodyTooLarge() { // it must not wait for a member, or start one
+	if r.bodyTooLarge() { // it need not wait for a member
 		return bodyTooLarge
 	}
 	table, f := r.beginShare(table)

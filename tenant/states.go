@@ -41,7 +41,7 @@ func (r *Resolver) Reply(s State) (status int, message string) {
 
 // PauseConfig limits what happens while a tenant is paused.
 type PauseConfig struct {
-	// longest time that a request is held; then it gets 503. If its client leaves before, it counts as refused, and not for quotas
+	// longest time that a request is held; then it gets 503, also in the maintenance of its service. If its client leaves before, it counts as refused, so only its bytes count for quotas
 	Time time.Duration `key:"time" default:"60s"`
 	// largest number of held requests of one tenant at one load balancer; others get 503
 	Requests int `key:"requests" default:"1000" max:"100000"`

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net"
 	"reflect"
 	"slices"
 	"strings"
@@ -167,7 +168,7 @@ func lostChecks(before, after *Side) (losses []string) {
 			at = slices.IndexFunc(before.cfg.Proxy.Listeners, func(old proxy.ListenerConfig) bool { return old.Name == next.Name })
 		}
 		switch had := at >= 0 && before.cfg.Proxy.Listeners[at].ProxyProtocol; {
-		case next.ProxyProtocol && !had:
+		case next.ProxyProtocol && (!had || isWider(before.cfg.Proxy.Listeners[at].Address, next.Address)):
 			losses = append(losses, "listener "+next.Name+": with proxy_protocol, whoever reaches it can name any address as that of its client")
 		case had && !next.ProxyProtocol:
 			losses = append(losses, "listener "+next.Name+": without proxy_protocol, a proxy in front counts as the client, also for allow_from")
@@ -183,6 +184,13 @@ func lostChecks(before, after *Side) (losses []string) {
 func sameAddress(a, b string) bool {
 	short := func(s string) string { return strings.TrimPrefix(strings.TrimPrefix(s, "0.0.0.0"), "[::]") }
 	return short(a) == short(b)
+}
+
+// isWider reports whether other hosts may reach the next address of a listener than the old one.
+func isWider(old, next string) bool {
+	was, _, _ := net.SplitHostPort(old)
+	is, _, _ := net.SplitHostPort(next)
+	return was != is && was != "" && !net.ParseIP(was).IsUnspecified() && !net.ParseIP(is).IsLoopback()
 }
 
 // compareNetworks names the tenants that lose allowed networks by another plan or their own settings. lostNetworks has the others.

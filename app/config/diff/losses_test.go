@@ -189,6 +189,11 @@ tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv, settin
 	two.cfg.Proxy.Listeners = []proxy.ListenerConfig{{Name: "a", Address: ":80"}, {Name: "b", Address: ":81", ProxyProtocol: true}}
 	swapped.cfg.Proxy.Listeners = []proxy.ListenerConfig{{Name: "b", Address: "0.0.0.0:80"}, {Name: "a", Address: "[::]:81", ProxyProtocol: true}}
 	f(two, swapped, "")
+	local := side(plans+"}}", "open", "")
+	local.cfg.Proxy.Listeners[0].ProxyProtocol, local.cfg.Proxy.Listeners[0].Address = true, "127.0.0.1:80"
+	local.cfg.Proxy.Listeners[0].Name = wrapped.cfg.Proxy.Listeners[0].Name
+	f(local, wrapped, "with proxy_protocol")
+	f(wrapped, local, "")
 	listed := side(plans+", tenants: [bank]}}", "", "")
 	name = "renamed"
 	for names, isOpened := range map[string]bool{"bank": true, "bank, renamed": false} {
