@@ -3,6 +3,7 @@ package daemon
 import (
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 
@@ -30,16 +31,7 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 	if d := next.Tenants.Directory; nextTenants.list != nil || d.Store && !nextTenants.hasMovedOn || d.SQL != nil || d.HTTP != nil {
 		changes = append(changes, diff.LostPlans(old, next, oldTenants.list, nextTenants.list)...)
 	}
-	changes = slices.Concat(changes, diff.RenamedTenants(next, oldTenants.list, nextTenants.list), takenOwnHosts(old, next, oldTenants, nextTenants))
-	if column, first, n := oldTenants.list.LostColumn(nextTenants.list, next.Tenants.Plans); n > 0 {
-		changes = append(changes, fmt.Sprintf("the tenants file has lost its column %q, which restricts %d of %d tenants, such as %q", column, n, oldTenants.list.Len(), first))
-	}
-	if name := oldTenants.list.CutTenant(nextTenants.list); name != "" {
-		changes = append(changes, fmt.Sprintf("tenant %s changes in the last line of the tenants file, which has no line end and may be cut off", name))
-	}
-	if name := oldTenants.list.ReturningTenant(nextTenants.list); name != "" {
-		changes = append(changes, fmt.Sprintf("tenant %s gets the ID of the deleted one that had this name, so the tenants file may be an older copy", name))
-	}
+	changes = slices.Concat(changes, doubtsOfFile(next, oldTenants, nextTenants), takenOwnHosts(old, next, oldTenants, nextTenants))
 	names, known, err := cachedTenants(oldTenants.directory(), true)
 	if err != nil {
 		return err
@@ -66,6 +58,42 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 		return nil
 	}
 	return largeChange(strings.Join(changes, "; "))
+}
+
+// doubtsOfFile returns the large changes of a tenants file that can open a tenant, and are seldom meant.
+func doubtsOfFile(next *config.Config, oldTenants, nextTenants *tenantDirectory) []string {
+	changes := diff.RenamedTenants(next, oldTenants.list, nextTenants.list)
+	if column, first, n := oldTenants.list.LostColumn(nextTenants.list, next.Tenants.Plans); n > 0 {
+		changes = append(changes, fmt.Sprintf("the tenants file has lost its column %q, which restricts %d of %d tenants, such as %q", column, n, oldTenants.list.Len(), first))
+	}
+	if name := oldTenants.list.CutTenant(nextTenants.list); name != "" {
+		changes = append(changes, fmt.Sprintf("tenant %s changes in the last line of the tenants file, which has no line end and may be cut off", name))
+	}
+	if name := oldTenants.list.ReturningTenant(nextTenants.list); name != "" {
+		changes = append(changes, fmt.Sprintf("tenant %s gets the ID of the deleted one that had this name, so the tenants file may be an older copy", name))
+	}
+	return changes
+}
+
+// checkAppliedTenants returns the doubtsOfFile of an apply, and refuses the very file that waits because of them. With peers an
+// apply follows each edit, so it does not show that anybody has seen these. text is empty if the apply has no tenants file.
+func (t *tenantComponent) checkAppliedTenants(c *change, text string) (doubts []string, err error) {
+	now := t.current()
+	if now.list == nil || c.directory == nil || c.directory.list == nil {
+		return nil, nil
+	}
+	if doubts = doubtsOfFile(c.next, now, c.directory); len(doubts) == 0 || c.old.ApplyLargeChanges {
+		return doubts, nil
+	}
+	waits := c.directory.cfg.TenantsFile == now.cfg.TenantsFile
+	if text != "" {
+		there, _ := os.ReadFile(now.cfg.TenantsFile) // one that cannot be read does not wait
+		waits = string(there) == text
+	}
+	if waits {
+		return nil, fmt.Errorf("the tenants file waits, because %s; correct it, or if you want that, first run jetway reload there", strings.Join(doubts, "; "))
+	}
+	return doubts, nil
 }
 
 func takenOwnHosts(old, next *config.Config, oldTenants, nextTenants *tenantDirectory) []string {

@@ -310,3 +310,29 @@ func TestEditsStayUntilAllHaveCommitted(t *testing.T) {
 		commit(false, isEditedAgain)
 	}
 }
+
+// TestApplyOfWaitingTenantsFile: only a reload says that the operator wants what made the file wait. Peers then only warn.
+func TestApplyOfWaitingTenantsFile(t *testing.T) {
+	const whole, damaged = "name,id,active\nacme.com,7,no\n", "name,id\nacme.com,7\n"
+	r := newReloadFixture(t)
+	r.write("tenants.csv", whole)
+	if err := r.reload("test"); err != nil {
+		t.Fatal(err)
+	}
+	f := func(text, wantErr, wantWarning string) {
+		t.Helper()
+		p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: text})
+		if !strings.Contains(fmt.Sprint(err), wantErr) || strings.Contains(strings.Join(p.Warnings, ""), "lost its column") != (wantWarning != "") {
+			t.Errorf("%q: warnings %q, %v", text, p.Warnings, err)
+		}
+	}
+	f(damaged, "<nil>", "lost")
+	r.write("tenants.csv", damaged)
+	f(damaged, "first run jetway reload", "")
+	f("", "first run jetway reload", "")
+	f(whole, "<nil>", "")
+	if err := r.reload("test"); err != nil {
+		t.Fatal(err)
+	}
+	f(damaged, "<nil>", "")
+}
