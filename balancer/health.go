@@ -39,7 +39,7 @@ type HealthConfig struct {
 	ServerErrors bool `key:"server_errors"`
 	// share of the members that may be out for bad responses, also to checks, at the same time, but at least one unless it is 0%; if more are, Jetway uses them again, although it lists them as down
 	MaxEjected float64 `key:"max_ejected" is:"percentage" default:"50%"`
-	// time in which the load of a new or returned member grows to its full share; 0s: no slow start; one that has begun keeps its time, unless `jetway restore` ends it; `affinity: source` has none, nor has a member that was only drained, or that joins within this time after the first one, a start or an upgrade
+	// time in which the load of a new or returned member grows to its full share; 0s: no slow start; one that has begun keeps its time, unless `jetway restore` ends it; `affinity: source` has none, nor have members while all are in it, or a member that was only drained, that returns because its check is removed, or that joins within this time after the first one, a start or an upgrade
 	SlowStart time.Duration `key:"slow_start" default:"30s"`
 }
 
