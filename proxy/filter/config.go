@@ -38,7 +38,7 @@ type Config struct {
 	ForwardAuth *ForwardAuth `key:"forward_auth" short:"url"`
 	// `true` [stores responses](cache.md) that members allow a shared cache to store; a single value stands for ttl
 	Cache *Cache `key:"cache" short:"ttl"`
-	// `true` compresses the responses of members, see [compression](routing.md#compression). An ETag without quotes is dropped. With this or `cors`,
+	// `true` compresses the responses of members, see [compression](routing.md#compression). An ETag without quotes is dropped. With this, `cors` or a credential in a header such as `X-Api-Key`,
 	// members must repeat their `Vary` in a 304, because Jetway adds its own. Jetway marks ETags, and removes the mark from `If-Match` only where the same
 	// encoding is on, so include the methods that write. HEAD gets the headers of the plain response, unless it is cached. Responses with a digest or `no-transform` stay as they are. Ranges are not compressed,
 	// so a client that resumes a compressed download needs an ETag in `If-Range`

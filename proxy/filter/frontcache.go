@@ -15,9 +15,6 @@ func (id *identify) varyOnCredentials(x *Exchange) {
 	if m := string(x.Request.Method); !x.login.carries || x.login.ignored || x.Response.Status < 200 || m != "GET" && m != "HEAD" {
 		return
 	}
-	if _, at := x.Response.Field("vary", 0); at < 0 && x.Response.Status == 304 { // ours would replace the whole list that a cache has
-		return
-	}
 	for _, p := range id.places {
 		if p.kind == inHeader && !p.isAuthorization() {
 			vary(x, p.name)

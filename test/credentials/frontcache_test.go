@@ -8,7 +8,8 @@ import (
 	"jetway/test/harness"
 )
 
-// TestVaryOnCredential: nginx reads only the last line of Vary, and Varnish replaces its whole list by that of a 304.
+// TestVaryOnCredential: nginx reads only the last line of Vary, and Varnish replaces its whole list by that of a 304,
+// to which cors and compress add their names.
 func TestVaryOnCredential(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
@@ -26,5 +27,5 @@ services:
 `, i.URL))
 	token := "\nX-Token: " + i.token("acme")
 	s.expect(t, "GET api.test/"+token, 200, "Vary: X-Token, Origin")
-	s.expect(t, "GET api.test/unchanged"+token, 304, "!Vary")
+	s.expect(t, "GET api.test/unchanged"+token, 304, "Vary: X-Token")
 }
