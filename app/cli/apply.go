@@ -53,8 +53,9 @@ If a command such as "jetway tenants add" has changed the file of a load balance
 and the new file lacks that change, nothing changes either, unless you add --force.
 A load balancer without others notes only removals and new API keys for this.
 
-A tenants file that waits because it may be damaged, or renames a tenant that the
-configuration lists, needs "jetway reload" first.
+A tenants file that waits because it may be damaged, or renames a tenant or a guarding
+plan of the configuration, needs "jetway reload" first. Other large changes pass
+with a warning.
 
 Once an apply has had such a change, a later one with an older copy undoes it
 like any other edit. So always begin with the files in use.

@@ -25,11 +25,12 @@ clients until the new one is ready. Then it finishes its requests and ends.
 WebSockets stay with it for timeouts.drain at most.
 
 If the new program does not work, or if the configuration has a mistake, nothing
-changes, and the command shows the reason. A large change of the file that waits
-for "jetway reload" takes effect, so look at "jetway status" first.
+changes, and the command shows the reason. A large change of the configuration that
+waits for "jetway reload" takes effect, so look at "jetway status" first. A tenants
+file that waits makes the command fail.
 
 With --if-needed, Jetway only reloads its configuration if that is enough. So no
-WebSocket ends.`,
+WebSocket ends. Like "jetway reload", this applies all that waits.`,
 		Example: `  jetway upgrade
   jetway upgrade --if-needed`,
 		Args: noArguments,

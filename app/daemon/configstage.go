@@ -141,9 +141,8 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 	if err == nil {
 		err = r.changeLocked(c, false)
 	}
-	var doubts []string
 	if err == nil {
-		doubts, err = r.tenants.checkAppliedTenants(c, o.TenantsText)
+		err = r.tenants.checkAppliedTenants(c, o.TenantsText)
 	}
 	if restart, ok := errors.AsType[restartNeeded](err); ok {
 		err = fmt.Errorf("%s: this command cannot change %s; change the file on each load balancer, and run jetway upgrade there", old.File, strings.Join(restart.keys, ", "))
@@ -161,7 +160,7 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 	}
 	r.staged = append(slices.DeleteFunc(r.staged, (*stagedConfig).hasExpired), st)
 	r.staged = slices.Delete(r.staged, 0, max(len(r.staged)-stagedConfigsMax, 0))
-	p.Warnings = slices.Concat(c.losses, doubts)
+	p.Warnings, _ = r.tenants.allLosses(c) // a failed comparison only leaves out a warning
 	for _, w := range next.Warnings {
 		p.Warnings = append(p.Warnings, drafts.withRealNames(w.String()))
 	}

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -75,25 +76,43 @@ func doubtsOfFile(next *config.Config, oldTenants, nextTenants *tenantDirectory)
 	return changes
 }
 
-// checkAppliedTenants returns the doubtsOfFile of an apply, and refuses the very file that waits because of them. With peers an
-// apply follows each edit, so it does not show that anybody has seen these. text is empty if the apply has no tenants file.
-func (t *tenantComponent) checkAppliedTenants(c *change, text string) (doubts []string, err error) {
+// checkAppliedTenants refuses an apply of the very tenants file that waits because it can open a tenant. With peers an apply
+// follows each edit, so it does not show that anybody has seen the reason. text is empty if the apply has no tenants file.
+func (t *tenantComponent) checkAppliedTenants(c *change, text string) error {
 	now := t.current()
-	if now.list == nil || c.directory == nil || c.directory.list == nil {
-		return nil, nil
+	if c.old.ApplyLargeChanges || now.list == nil || c.directory == nil || c.directory.list == nil {
+		return nil
 	}
-	if doubts = doubtsOfFile(c.next, now, c.directory); len(doubts) == 0 || c.old.ApplyLargeChanges {
-		return doubts, nil
+	doubts := doubtsOfFile(c.next, now, c.directory)
+	if name, plan := now.list.UnguardedTenant(c.directory.list, diff.Guards(c.old), c.next.Tenants.Plans); name != "" {
+		doubts = append(doubts, fmt.Sprintf("the plan of %s is renamed to %s, which tenants.plans lacks, so %v", name, plan, errOpensTenants))
+	}
+	if len(doubts) == 0 {
+		return nil
 	}
 	waits := c.directory.cfg.TenantsFile == now.cfg.TenantsFile
 	if text != "" {
 		there, _ := os.ReadFile(now.cfg.TenantsFile) // one that cannot be read does not wait
 		waits = string(there) == text
 	}
-	if waits {
-		return nil, fmt.Errorf("the tenants file waits, because %s; correct it, or if you want that, first run jetway reload there", strings.Join(doubts, "; "))
+	if !waits {
+		return nil
 	}
-	return doubts, nil
+	return fmt.Errorf("the tenants file waits, because %s; correct it, or if you want that, first run jetway reload there", strings.Join(doubts, "; "))
+}
+
+// allLosses returns what a prepared change takes from clients or members: why it is large, and its other losses.
+func (t *tenantComponent) allLosses(c *change) ([]string, error) {
+	if c.directory == nil {
+		return nil, nil
+	}
+	err := checkLargeChange(c.old, c.next, t.current(), c.directory)
+	large, ok := errors.AsType[largeChange](err)
+	if !ok {
+		return c.losses, err
+	}
+	others := slices.DeleteFunc(slices.Clone(c.losses), func(loss string) bool { return strings.Contains(string(large), loss) })
+	return slices.Insert(others, 0, string(large)), nil
 }
 
 func takenOwnHosts(old, next *config.Config, oldTenants, nextTenants *tenantDirectory) []string {

@@ -362,12 +362,7 @@ func (r *reloader) dryRun() (changes string, err error) {
 	if err := r.changeLocked(c, false); err != nil {
 		return "", err
 	}
-	err = checkLargeChange(c.old, c.next, r.tenants.current(), c.directory)
-	losses := c.losses
-	if large, ok := errors.AsType[largeChange](err); ok {
-		losses = slices.DeleteFunc(losses, func(loss string) bool { return strings.Contains(string(large), loss) })
-		losses, err = slices.Insert(losses, 0, string(large)), nil
-	}
+	losses, err := r.tenants.allLosses(c)
 	return strings.Join(losses, "; "), err
 }
 

@@ -336,3 +336,24 @@ func TestApplyOfWaitingTenantsFile(t *testing.T) {
 	}
 	f(damaged, "<nil>", "")
 }
+
+func TestApplyOfHalfRenamedPlan(t *testing.T) {
+	conf := strings.Replace(reloadConf, "tenants: {", "tenants: {plans: {gold: {allow_from: [10.0.0.0/8]}}, ", 1)
+	r := newReloadFixture(t)
+	r.write("lb.conf", conf)
+	r.write("tenants.csv", "name,id,plan\nacme.com,7,gold\n")
+	if err := r.reload("test"); err != nil {
+		t.Fatal(err)
+	}
+	p, err := r.prepareConfig(admin.ConfigFile{Text: strings.Replace(conf, "gold", "gold2", 1)})
+	if err != nil || !strings.Contains(strings.Join(p.Warnings, ""), "lose its allow_from") {
+		t.Errorf("in the configuration: warnings %q, %v", p.Warnings, err)
+	}
+	r.write("tenants.csv", "name,id,plan\nacme.com,7,gold2\n")
+	if _, err := r.prepareConfig(admin.ConfigFile{Text: conf}); !strings.Contains(fmt.Sprint(err), "first run jetway reload") {
+		t.Errorf("in the tenants file: %v", err)
+	}
+	if _, err := r.prepareConfig(admin.ConfigFile{Text: strings.Replace(conf, "gold", "gold2", 1)}); err != nil {
+		t.Errorf("in both: %v", err)
+	}
+}
