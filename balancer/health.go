@@ -6,7 +6,8 @@ import "time"
 // does then. The zero value means no health checks; a member is ejected only if
 // a connection fails.
 type HealthConfig struct {
-	// kind of the health check: a connection, a GET request, the health service of gRPC, a TLS handshake, or none
+	// kind of the health check: a connection, a GET request, the health service of gRPC, a TLS handshake, or none. With `tcp`, gRPC servers
+	// can log the probe during long calls as an error
 	Type CheckType `key:"type" words:"tcp,http,grpc,tls,none" default:"tcp"`
 	// the port for checks, such as that of a management interface; it gets HTTP/1.1, except with type grpc
 	Port uint16 `key:"port,optional" missing:"that of requests"`

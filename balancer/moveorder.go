@@ -130,7 +130,7 @@ func (p *movePlan) chooseUndo() error {
 	}
 	switch {
 	case len(orders) == 0:
-		return fmt.Errorf("tenant %q is not moving%s, so there is nothing to undo", p.Tenant, strings.TrimSuffix(" in service "+p.Service, " in service "))
+		return fmt.Errorf("tenant %q is not moving%s, so there is nothing to undo; after a cutover, the way back is another cutover", p.Tenant, strings.TrimSuffix(" in service "+p.Service, " in service "))
 	case len(orders) > 1 && p.Service == "":
 		slices.Sort(services)
 		return fmt.Errorf("tenant %q has several moves, in the services %s; choose one with --service", p.Tenant, strings.Join(services, ", "))

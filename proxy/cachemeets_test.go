@@ -445,7 +445,7 @@ func TestCompressedCopyKeepsVary(t *testing.T) {
 	s := start(t, plan{app: lasting(), services: `app: {hosts: [app.test], cache: true, compress: {min_size: 1B}, response_headers: {Vary: Origin}, domains: {web: {}}}`})
 	for _, result := range []string{"stored", hit} {
 		s.want("GET /\nAccept-Encoding: gzip", result, "Vary: Origin, Accept-Encoding")
-		s.want("GET /?Content-Encoding=br&Vary=Accept-Encoding\nAccept-Encoding: br", result, "Vary: Origin, Accept-Encoding")
+		s.want("GET /?Content-Encoding=br&Vary=Accept-Encoding\nAccept-Encoding: br", result, "Vary: Origin, Accept-Encoding", map[string]string{hit: "!"}[result]+"Accept-Ranges")
 		s.want("GET /plain", result, "Vary: Origin, Accept-Encoding")
 		s.awaitIdle()
 	}

@@ -65,7 +65,8 @@ func (v *Visit) setHead(e *entry, h *http1.Response, now time.Time) refusal {
 	e.head, e.status = nil, h.Status
 	for line := range bytes.Lines(all) {
 		name, _, _ := bytes.Cut(line, []byte(":"))
-		if len(e.head) == 0 || !isAboutOneRequest(name) && !v.onlyRepeatsID(name, line) {
+		offersInVain := e.encoding != 0 && isOneOf(name, "accept-ranges") // see rangeOf
+		if len(e.head) == 0 || !isAboutOneRequest(name) && !v.onlyRepeatsID(name, line) && !offersInVain {
 			e.head = append(e.head, line...)
 		}
 	}
