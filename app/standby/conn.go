@@ -222,6 +222,9 @@ func (m *Mesh) register(c *conn, theirs *hello, address string) (*peer, error) {
 			continue // another connection may have arrived in the meantime
 		}
 		now := time.Now()
+		if p.host.IsValid() && p.host != hostOf(c) && p.generation != theirs.Generation {
+			m.forgetAddressesLocked(p.nodeID, address)
+		}
 		p.name, p.host, p.generation, p.address, p.stateSince, p.inSyncSince, p.continues = theirs.Name, hostOf(c), theirs.Generation, address, now, time.Time{}, theirs.Continues
 		c.link = newLink(m.kinds, theirs, m.ownHello.Generation, &p.progress, m.ownStatus, &m.clock, m.cfg.FullSyncRate, now)
 		p.conn = c

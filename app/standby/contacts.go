@@ -87,6 +87,16 @@ func (m *Mesh) nodeAtLocked(address string, d *dialTarget) string {
 	return StableNode(d.nodeID)
 }
 
+// forgetAddressesLocked is for a peer that has started at another host, so that another one can have its former address. If
+// that still leads to it, the next dial shows this. kept is the address of its new connection.
+func (m *Mesh) forgetAddressesLocked(node, kept string) {
+	for address, d := range m.dialTargets {
+		if d.nodeID == node && address != kept {
+			d.nodeID = ""
+		}
+	}
+}
+
 func (m *Mesh) noteDial(d *dialTarget, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
