@@ -12,22 +12,30 @@ type Gaps struct {
 // SetGaps tells l what its file leaves out. Call it before l is in use.
 func (l *List) SetGaps(g Gaps) { l.gaps = g }
 
-// LostColumn returns a column that the file of next lacks, and the tenants that are therefore no longer disabled or lose one
-// of plans: their number, and the first by name. n is 0 if there is none.
-func (l *List) LostColumn(next *List, plans []Plan) (column, first string, n int) {
+// LostColumn is a column that a file lacks, and the tenants that are therefore no longer disabled or lose a plan.
+type LostColumn struct {
+	Name, First string // First is the first tenant by name
+	Tenants     int
+}
+
+// LostColumns returns those of next. Only the loss of one of plans counts.
+func (l *List) LostColumns(next *List, plans []Plan) (lost []LostColumn) {
 	if l == nil || next == nil {
-		return "", "", 0
+		return nil
+	}
+	note := func(column string, match func(Facts) bool) {
+		if first, n := l.countAlsoIn(next, match); n > 0 {
+			lost = append(lost, LostColumn{column, first, n})
+		}
 	}
 	if next.gaps.NoActive && !l.gaps.NoActive {
-		if first, n = l.countAlsoIn(next, func(f Facts) bool { return f.Inactive }); n > 0 {
-			return "active", first, n
-		}
+		note("active", func(f Facts) bool { return f.Inactive })
 	}
 	if next.gaps.NoPlan && !l.gaps.NoPlan {
 		names := l.numbers.names()
-		first, n = l.countAlsoIn(next, func(f Facts) bool { return f.Plan != 0 && HasPlan(plans, names[f.Plan]) })
+		note("plan", func(f Facts) bool { return f.Plan != 0 && HasPlan(plans, names[f.Plan]) })
 	}
-	return "plan", first, n
+	return lost
 }
 
 // MayGivePlan reports whether a tenant can have a plan by its entry. l nil: another directory has the tenants, and can name any plan.

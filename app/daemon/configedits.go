@@ -15,7 +15,7 @@ import (
 )
 
 // noteEdits notes what commands have changed in the files that are to be replaced, and returns those whose change would be lost.
-// A file is also replaced if next names another one.
+// A file is also replaced if next names another one. With s.notInUse, a file can lack a change that is still in effect.
 func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, drafts drafts) (drops []string, failure error) {
 	note := func(err error) { failure = cmp.Or(failure, files.OnlyShortage(err)) }
 	dir, nextDir := &old.Tenants.Directory, &next.Tenants.Directory
@@ -30,6 +30,7 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 			note(err)
 			then, thenList, err := entriesOf(with, path)
 			note(err)
+			isUnknown := s.notInUse != nil && slices.ContainsFunc(s.files, func(f stagedFile) bool { return f.path == dir.TenantsFile && f.changes() })
 			drops = edits.Dropped(func(e order.Edit, name string, isLast bool) bool {
 				// If the new file is from after a removal, its line with that name is of another tenant.
 				isNoted := nowList != nil && thenList != nil && len(e.Removed) == len(e.Tenants) && !slices.ContainsFunc(e.Removed, func(id tenant.ID) bool {
@@ -37,8 +38,11 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 					return !isGoneToo && thenList.DeletedAt(id) < max(nowList.DeletedAt(id), 1)
 				})
 				isBack := slices.ContainsFunc(e.Removed, func(id tenant.ID) bool { return id > 0 && thenList.HasID(id) && !nowList.HasID(id) }) // under any name
-				return (isLast && now[name] != then[name] || isBack) && !isNoted
+				return (isLast && (now[name] != then[name] || isUnknown && len(e.Removed) == 0) || isBack) && !isNoted
 			})
+			if isUnknown && drops != nil {
+				drops = append(drops, "(its files are not in use, so it cannot tell which of these the new ones have)")
+			}
 		}
 	}
 	if isOtherFile(dir.TenantsFile, nextDir.TenantsFile) {
@@ -61,7 +65,7 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 		note(err)
 		rows := strings.Join(slices.DeleteFunc(strings.Split(string(now), "\n"), func(line string) bool { return strings.HasPrefix(line, "#") }), "\n")
 		drops = append(drops, edits.Dropped(func(_ order.Edit, hash string, isLast bool) bool {
-			return isLast && strings.Contains(rows, hash) && !strings.Contains(strings.ToLower(o.KeysText), hash)
+			return isLast && (strings.Contains(rows, hash) || s.notInUse != nil && !strings.Contains(string(now), hash)) && !strings.Contains(strings.ToLower(o.KeysText), hash)
 		})...)
 	}
 	return drops, failure

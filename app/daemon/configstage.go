@@ -151,6 +151,7 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
 	}
 	st := &stagedConfig{id: rand.Text(), files: files, edits: map[string]order.Edits{}, preparedAt: time.Now().UnixMilli(), expires: time.Now().Add(stagedConfigLifetime)}
+	st.notInUse = r.whyNotInUse()
 	hash := hashConfig(next, time.Now())
 	p := admin.PreparedConfig{ID: st.id, CurrentVersion: configVersion(old), NewVersion: hash.version(), Changed: st.hasChanges(),
 		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters(), RouteDefaults: hash.parts[standby.RoutesPart]}

@@ -64,8 +64,8 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 // doubtsOfFile returns the large changes of a tenants file that can open a tenant, and are seldom meant.
 func doubtsOfFile(next *config.Config, oldTenants, nextTenants *tenantDirectory) []string {
 	changes := diff.RenamedTenants(next, oldTenants.list, nextTenants.list)
-	if column, first, n := oldTenants.list.LostColumn(nextTenants.list, next.Tenants.Plans); n > 0 {
-		changes = append(changes, fmt.Sprintf("the tenants file has lost its column %q, which restricts %d of %d tenants, such as %q", column, n, oldTenants.list.Len(), first))
+	for _, lost := range oldTenants.list.LostColumns(nextTenants.list, next.Tenants.Plans) {
+		changes = append(changes, fmt.Sprintf("the tenants file has lost its column %q, which restricts %d of %d tenants, such as %q", lost.Name, lost.Tenants, oldTenants.list.Len(), lost.First))
 	}
 	if name := oldTenants.list.CutTenant(nextTenants.list); name != "" {
 		changes = append(changes, fmt.Sprintf("tenant %s changes in the last line of the tenants file, which has no line end and may be cut off", name))

@@ -125,6 +125,11 @@ func (r *reloader) catchUpLocked() error {
 	if r.files.Changed(append(r.current.Load().AllFiles(), r.refusedFiles...)) {
 		r.reloadLocked(admin.Requester{}, causeFileChanged) // lastResult has the error
 	}
+	return r.whyNotInUse()
+}
+
+// whyNotInUse returns an error if the last reload has refused the files, or holds them back.
+func (r *reloader) whyNotInUse() error {
 	last := r.lastResult.Load()
 	if why, _, _ := strings.Cut(cmp.Or(last.Error, last.PendingChange), "\n"); why != "" {
 		return errors.New("its changed files are not in use, see jetway status: " + why)

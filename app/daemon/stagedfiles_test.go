@@ -357,3 +357,25 @@ func TestApplyOfHalfRenamedPlan(t *testing.T) {
 		t.Errorf("in both: %v", err)
 	}
 }
+
+// TestRepairByApplyNamesDrops: the change of a command is still in effect, although the damaged file lacks it.
+func TestRepairByApplyNamesDrops(t *testing.T) {
+	conf := strings.Replace(reloadConf, "tenants: {", "tenants: {plans: {gold: {}}, ", 1)
+	for damaged, why := range map[string]string{"name,id\nacme.com,7\n": `column "plan"`, "name,id\nacme.com,seven,\"\n": "tenants.csv"} {
+		r := newReloadFixture(t)
+		r.write("lb.conf", conf)
+		r.write("tenants.csv", "name,id,active,plan\nacme.com,7,no,gold\n")
+		order.NoteEdit(filepath.Join(filepath.Dir(r.path), "tenants.csv"), order.Edit{Command: "set", Tenants: []string{"acme.com"}})
+		if err := r.reload("test"); err != nil {
+			t.Fatal(err)
+		}
+		r.write("tenants.csv", damaged)
+		if err := r.reload(causeFileChanged); !strings.Contains(fmt.Sprint(err), why) {
+			t.Errorf("%q: %v", damaged, err)
+		}
+		p, err := r.prepareConfig(admin.ConfigFile{Text: conf, TenantsText: "name,id,active,plan\nacme.com,7,yes,\n"})
+		if err != nil || len(p.Drops) == 0 || p.Drops[0] != "set" {
+			t.Errorf("%q: drops %q, %v", damaged, p.Drops, err)
+		}
+	}
+}
