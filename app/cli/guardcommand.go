@@ -60,6 +60,7 @@ If both freeze, as in a frozen cgroup, the address stays.`,
 		if cfg.Standby == nil {
 			return fmt.Errorf("%s has no standby section; use \"jetway run\" instead", file)
 		}
+		daemon.AwaitStop(cfg, log) // that of a killed guard still has the track file
 		j := &guardedJetway{configFile: absolute(file), ownSocket: cfg.Admin.Socket}
 		if err := j.client.connectTo(cfg.Admin.Address, &cfg.Admin); err != nil {
 			return err

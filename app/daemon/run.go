@@ -61,7 +61,7 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 		log.Error().Str("file", file).Strs("problems", strings.Split(problem.Error(), "\n")).Msg(message)
 		files.SetOutdated(file) // the reloader tries it again and reports the problem
 	}
-	needsState := before == nil && awaitStop(cfg, log) || before != nil && before.stateLock != nil && cfg.StateDir != ""
+	needsState := before == nil && AwaitStop(cfg, log) || before != nil && before.stateLock != nil && cfg.StateDir != ""
 	if err := compat.CheckStored(cfg.StateDir); err != nil {
 		return err
 	}

@@ -84,9 +84,9 @@ const stopMargin = time.Minute
 // deathMargin is how long a start waits for any other process, which can have been killed a moment ago.
 const deathMargin = time.Second
 
-// awaitStop waits while the process that has locked a folder finishes its requests. Its ports are free by then, so this one
+// AwaitStop waits while the process that has locked a folder finishes its requests. Its ports are free by then, so this one
 // would serve without its tenants and orders.
-func awaitStop(cfg *config.Config, log zerolog.Logger) (hasWaited bool) {
+func AwaitStop(cfg *config.Config, log zerolog.Logger) (hasWaited bool) {
 	for end := time.Now().Add(cfg.Proxy.Timeouts.Drain + stopMargin); isStopping(cfg.StateDir, cfg.File) && time.Now().Before(end); hasWaited = true {
 		if !hasWaited {
 			log.Info().Str("state_dir", cfg.StateDir).Msg("waiting for the previous process, which is stopping")

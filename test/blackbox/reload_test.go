@@ -334,6 +334,40 @@ func TestGuardKilledWithBrokenFile(t *testing.T) {
 	}
 }
 
+// TestGuardAwaitsProcessOfKilledGuard: a supervisor gives up after a few starts that fail.
+func TestGuardAwaitsProcessOfKilledGuard(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	s, dir := newSite(t), t.TempDir()
+	conf := oneMember(s, harness.StartMember(t, "m", nil), "a.example.com") + fmt.Sprintf("standby: {listen: \"127.0.0.1:%d\", key_file: peer.key, track_file: track}\n", harness.FreePort(t))
+	for name, text := range map[string]string{"peer.key": run(t, 0, "keygen", "peer"), "lb.conf": replace(t, conf, "loadbalancer:\n", "loadbalancer:\n  state_dir: state\n")} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	serves := func() bool {
+		g, err := web(s.http, "a.example.com", "/").try()
+		return err == nil && g.status == 200
+	}
+	first := harness.StartTool(t, harness.Binary(t), "guard", "-c", filepath.Join(dir, "lb.conf"))
+	harness.Eventually(t, "it serves", serves)
+	c := harness.Dial(t, harness.Loopback(s.http))
+	c.Send("POST / HTTP/1.1\r\nHost: a.example.com\r\nContent-Length: 1\r\n\r\n")
+	harness.Eventually(t, "the request is in flight", func() bool {
+		g, err := web(s.admin, "127.0.0.1", "/metrics").try()
+		return err == nil && strings.Contains(g.body, "\njetway_requests_in_flight 1\n")
+	})
+	first.Signal(syscall.SIGKILL)
+	harness.Eventually(t, "Jetway stops", func() bool {
+		info, err := os.Stat(filepath.Join(dir, "state", "lock"))
+		return err == nil && info.Size() > 0
+	})
+	next := harness.StartTool(t, harness.Binary(t), "guard", "-c", filepath.Join(dir, "lb.conf"))
+	harness.Eventually(t, "the next guard waits", func() bool { return strings.Contains(next.Log(), "waiting for the previous process") })
+	c.Send("x")
+	harness.Eventually(t, "the next one is ready", func() bool { return strings.Contains(next.Log(), `"ready"`) && serves() })
+}
+
 // TestNobodyReadsTheLog: a pipe without a reader ends neither the guard, nor a process that has only just started.
 // And one whose reader stalls does not hold them up.
 func TestNobodyReadsTheLog(t *testing.T) {
