@@ -90,7 +90,7 @@ type ClusterConfig struct {
 	Timeouts Timeouts `key:"timeouts"`
 	// limits for requests and tenants
 	TenantLimits tenant.Limits `key:"limits"`
-	// requests of one client address (IPv6: /64 network) per second, as an average of 10 s; others get 429, and so do some of other addresses if thousands are at their limit; 0: no limit
+	// requests of one client address (IPv6: /64 network) per second, as an average of 10 s; others get 429, and so do some of other addresses if thousands are at their limit; 0: no limit. `jetway explain` shows only its refusal
 	SourceRate float64 `key:"limits.source_rate" is:"rate"`
 	// only count requests over these limits, including body, those of rules and plans, and quotas, but serve them; webhooks still get `quota.reached`
 	LimitsDryRun bool `key:"limits.dry_run"`

@@ -38,7 +38,8 @@ const Inherit = -1
 // Plan replaces limits of a service for some tenants, and says what they get of a busy cluster.
 type Plan struct {
 	Name string
-	// tenants with this plan, regardless of the directory
+	// tenants with this plan, regardless of the directory. These are names: before a rename in SQL or over HTTP, list the new one too, or the tenant loses the plan
+	// and its `allow_from`. Refusals of a listed name can count for its deleted tenant
 	Tenants []string `key:"tenants" is:"tenant name"`
 	Limits  `key:",inline"`
 	// share of a busy cluster; tenants without a plan have 1

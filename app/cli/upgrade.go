@@ -22,7 +22,8 @@ version, or if you have changed keys that need a restart.
 Jetway starts its program file again, with the same arguments. The new process
 takes over the listening sockets, sessions and members. The old one serves all
 clients until the new one is ready. Then it finishes its requests and ends.
-WebSockets stay with it for timeouts.drain at most.
+WebSockets stay with it for timeouts.drain at most. With NOTIFY_SOCKET, the service
+manager must follow the new process, as systemd does; for others, unset it.
 
 If the new program does not work, or if the configuration has a mistake, nothing
 changes, and the command shows the reason. A large change of the configuration that

@@ -70,7 +70,8 @@ func balancers() Kind {
 		Long: `Takes a load balancer off the list. Pauses, cutovers and bills then no longer
 need it. Use this only if it serves no clients. If it returns, it joins again.
 Also remove its address from standby.peers and sites. Otherwise messages name it
-for that address, also if a new one there cannot be reached directly.
+for that address, also if a new one there cannot be reached directly. If you have
+rebuilt one with an empty folder at another address, bills fail until you forget it.
 
 Bills then lack the usage that only its state folder has. If it can still run,
 remove its address everywhere, run "jetway upgrade" there, and stop it: it then

@@ -47,18 +47,19 @@ type Config struct {
 	// At an own host, a malformed request gets the plain page
 	Pages *Pages `key:"pages" short:"file" also:"no host"`
 	// how long browsers must use only HTTPS for these hosts, such as 1y; Jetway sends Strict-Transport-Security over
-	// HTTPS, unless the member has sent its own, or Jetway refuses the request before it knows the service; 0s: not sent
+	// HTTPS, unless the member has sent its own, or Jetway refuses the request before it knows the service; 0s: not sent. For `preload`, use `response_headers`, which HTTP gets too
 	HSTS HSTS `key:"hsts" is:"age"`
 	// `NAME: value`, set in all responses (in Jetway's errors, only `Strict-Transport-Security`), in place of the headers with these names; `""` only removes
 	// them; not `Set-Cookie`, no placeholders, and not in 103 or trailers; the cache still adds `Cache-Status` to a miss; only its hits get a `Date` that a member has left out.
-	// `Cache-Control: private` also removes a member's `X-Accel-Expires`, `Surrogate-Control` and the like, which caches in front would prefer; `no-store` does not
+	// `Cache-Control: private` also removes a member's `X-Accel-Expires`, `Surrogate-Control` and the like, which caches in front would prefer; `no-store` does not.
+	// A `Vary` here hides that of the member, so a cache in front can mix tenants
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also
 	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,
 	// `{host}`, `{scheme}`, `{request_id}` and [more](routing.md#headers). Rules and placeholders see only what the client has sent, and no header of a login. An empty result removes the header; `{header_x_request_id}` is empty unless a trusted proxy sends it
 	RequestHeaders RequestHeaders `key:"request_headers,optional" is:"header changes"`
 	// Jetway responds with a [redirect](routing.md#redirects); a single value is the `url`.
-	// It drops a `?` that nothing follows
+	// It drops a `?` that nothing follows, and also redirects the ACME challenges of members. `jetway check` finds no loops
 	Redirect *Redirect `key:"redirect_to" short:"url" whole:"respond"`
 	// Jetway sends a [fixed response](routing.md#fixed-responses); a single value is the `status`.
 	// Its requests count as load, and so wake an empty elastic cluster
