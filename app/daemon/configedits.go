@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"cmp"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -15,8 +16,8 @@ import (
 )
 
 // noteEdits notes what commands have changed in the files that are to be replaced, and returns those whose change would be lost.
-// A file is also replaced if next names another one. With s.notInUse, a file can lack a change that is still in effect.
-func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, drafts drafts) (drops []string, failure error) {
+// A file is also replaced if next names another one.
+func (s *stagedConfig) noteEdits(old, next *config.Config, inUse editedTenants, o admin.ConfigFile, drafts drafts) (drops []string, failure error) {
 	note := func(err error) { failure = cmp.Or(failure, files.OnlyShortage(err)) }
 	dir, nextDir := &old.Tenants.Directory, &next.Tenants.Directory
 	for _, f := range s.files[1:] { // the first one is the configuration
@@ -30,7 +31,7 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 			note(err)
 			then, thenList, err := entriesOf(with, path)
 			note(err)
-			isUnknown := s.notInUse != nil && slices.ContainsFunc(s.files, func(f stagedFile) bool { return f.path == dir.TenantsFile && f.changes() })
+			inEffect := inUse.unchangedIn(edits) // the file can have lost these since
 			drops = edits.Dropped(func(e order.Edit, name string, isLast bool) bool {
 				// If the new file is from after a removal, its line with that name is of another tenant.
 				isNoted := nowList != nil && thenList != nil && len(e.Removed) == len(e.Tenants) && !slices.ContainsFunc(e.Removed, func(id tenant.ID) bool {
@@ -38,11 +39,12 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 					return !isGoneToo && thenList.DeletedAt(id) < max(nowList.DeletedAt(id), 1)
 				})
 				isBack := slices.ContainsFunc(e.Removed, func(id tenant.ID) bool { return id > 0 && thenList.HasID(id) && !nowList.HasID(id) }) // under any name
-				return (isLast && (now[name] != then[name] || isUnknown && len(e.Removed) == 0) || isBack) && !isNoted
+				edited, isLoaded := inEffect[name]
+				if !isLoaded {
+					edited = now[name]
+				}
+				return (isLast && edited != then[name] || isBack) && !isNoted
 			})
-			if isUnknown && drops != nil {
-				drops = append(drops, "(its files are not in use, so it cannot tell which of these the new ones have)")
-			}
 		}
 	}
 	if isOtherFile(dir.TenantsFile, nextDir.TenantsFile) {
@@ -65,10 +67,52 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 		note(err)
 		rows := strings.Join(slices.DeleteFunc(strings.Split(string(now), "\n"), func(line string) bool { return strings.HasPrefix(line, "#") }), "\n")
 		drops = append(drops, edits.Dropped(func(_ order.Edit, hash string, isLast bool) bool {
-			return isLast && (strings.Contains(rows, hash) || s.notInUse != nil && !strings.Contains(string(now), hash)) && !strings.Contains(strings.ToLower(o.KeysText), hash)
+			return isLast && (strings.Contains(rows, hash) || (s.notInUse != nil || len(now) == 0) && !strings.Contains(string(now), hash)) && !strings.Contains(strings.ToLower(o.KeysText), hash)
 		})...)
 	}
 	return drops, failure
+}
+
+// editedTenants has the tenants that commands had changed when their file was loaded. A missing one has the zero Entry.
+type editedTenants struct {
+	edits   order.Edits
+	entries map[string]tenant.Entry
+}
+
+// readEditedTenants returns none after an error, so that an apply compares with the file. Removals are compared in another way.
+func readEditedTenants(cfg *config.Config) (edited editedTenants) {
+	path := cfg.Tenants.Directory.TenantsFile
+	edited.edits, _ = order.ReadEdits(path)
+	changes := slices.DeleteFunc(edited.edits.List(), func(e order.Edit) bool { return len(e.Removed) == len(e.Tenants) })
+	if len(changes) == 0 {
+		return editedTenants{}
+	}
+	all, _, err := entriesOf(cfg, path)
+	if err != nil {
+		return editedTenants{}
+	}
+	edited.entries = map[string]tenant.Entry{}
+	for _, e := range changes {
+		for _, name := range e.Tenants {
+			edited.entries[name] = all[name]
+		}
+	}
+	return edited
+}
+
+// unchangedIn returns the entries that no later one of these edits has changed.
+func (e editedTenants) unchangedIn(all order.Edits) map[string]tenant.Entry {
+	later, isSame := strings.CutPrefix(string(all), string(e.edits))
+	if !isSame {
+		return nil
+	}
+	entries := maps.Clone(e.entries)
+	for _, edit := range order.Edits(later).List() {
+		for _, name := range edit.Tenants {
+			delete(entries, name)
+		}
+	}
+	return entries
 }
 
 func isOtherFile(old, next string) bool { return old != "" && next != "" && old != next }

@@ -156,7 +156,7 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 	p := admin.PreparedConfig{ID: st.id, CurrentVersion: configVersion(old), NewVersion: hash.version(), Changed: st.hasChanges(),
 		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters(), RouteDefaults: hash.parts[standby.RoutesPart]}
 	p.Applied = new(r.applied())
-	if p.Drops, err = st.noteEdits(old, next, o, drafts); err != nil {
+	if p.Drops, err = st.noteEdits(old, next, r.tenants.current().edited, o, drafts); err != nil {
 		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
 	}
 	r.staged = append(slices.DeleteFunc(r.staged, (*stagedConfig).hasExpired), st)

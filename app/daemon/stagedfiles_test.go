@@ -82,7 +82,7 @@ func TestEditsOutliveShortage(t *testing.T) {
 	order.NoteEdit(path, order.Edit{Command: "first", Tenants: []string{"acme.com"}})
 	s := &stagedConfig{files: []stagedFile{{path: c.File}, {path: path}}, edits: map[string]order.Edits{}}
 	harness.WithoutDescriptors(t, func() {
-		if _, err := s.noteEdits(c, c, admin.ConfigFile{}, drafts{path + ".draft": path}); !files.IsShortage(err) {
+		if _, err := s.noteEdits(c, c, editedTenants{}, admin.ConfigFile{}, drafts{path + ".draft": path}); !files.IsShortage(err) {
 			t.Errorf("the edits: %v", err)
 		}
 		if _, _, err := entriesOf(c, path); !files.IsShortage(err) {
@@ -369,13 +369,24 @@ func TestRepairByApplyNamesDrops(t *testing.T) {
 		if err := r.reload("test"); err != nil {
 			t.Fatal(err)
 		}
+		f := func(o admin.ConfigFile, want string) {
+			t.Helper()
+			if p, err := r.prepareConfig(o); err != nil || strings.Join(p.Drops, " ") != want {
+				t.Errorf("%q after %q: drops %q, %v", o.TenantsText, damaged, p.Drops, err)
+			}
+		}
+		const older = "name,id,active,plan\nacme.com,7,yes,\n"
 		r.write("tenants.csv", damaged)
+		f(admin.ConfigFile{Text: conf, TenantsText: older}, "set")
 		if err := r.reload(causeFileChanged); !strings.Contains(fmt.Sprint(err), why) {
 			t.Errorf("%q: %v", damaged, err)
 		}
-		p, err := r.prepareConfig(admin.ConfigFile{Text: conf, TenantsText: "name,id,active,plan\nacme.com,7,yes,\n"})
-		if err != nil || len(p.Drops) == 0 || p.Drops[0] != "set" {
-			t.Errorf("%q: drops %q, %v", damaged, p.Drops, err)
-		}
+		f(admin.ConfigFile{Text: conf, TenantsText: older}, "set")
+		f(admin.ConfigFile{Text: conf, TenantsText: "name,id,active,plan\nacme.com,7,no,gold\n"}, "")
+		r.write("other.csv", older)
+		f(admin.ConfigFile{Text: strings.Replace(conf, "tenants.csv", "other.csv", 1)}, "set")
+		r.write("tenants.csv", older) // by a later command, which is not loaded yet
+		order.NoteEdit(filepath.Join(filepath.Dir(r.path), "tenants.csv"), order.Edit{Command: "again", Tenants: []string{"acme.com"}})
+		f(admin.ConfigFile{Text: conf, TenantsText: older}, "")
 	}
 }

@@ -69,6 +69,7 @@ type tenantDirectory struct {
 	hash      string               // of the file
 	writtenAt int64                // see tenant.List.SetWrittenAt
 	missing   map[string]tenant.ID // tenants that earlier files had, for their deletion
+	edited    editedTenants        // of the file
 	source    directory.Source     // nil: a file, or no directory
 	cache     *tenant.Cache        // in front of source
 	live      *tenant.Live         // tenants of the store
@@ -104,7 +105,7 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 	}
 	next.hostList = next.list.Hosts(nil)
 	if next.list != nil {
-		next.hash = cfg.TenantsFileHash()
+		next.hash, next.edited = cfg.TenantsFileHash(), readEditedTenants(cfg)
 		next.follow(now, cfg.StateDir)
 		t.settleOwners(next.list, now.list, now.modified, false)
 	} else if dir.Store {
