@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -48,6 +49,7 @@ type folder struct {
 	name, node string // of the load balancer
 	number     int64  // begins the N of its journals; 0: they have none
 	compacted  int64  // size of the last journal that was summed up
+	mayBeCopy  bool   // list leaves out what RemoveBilledJournals would remove
 }
 
 // file is a file of the folder.
@@ -90,6 +92,9 @@ func (f *folder) list() (list []file, err error) {
 		if p, ok := periodOfStem(stem); ok && isUsage {
 			list = append(list, file{period: p, stem: stem, suffix: suffix})
 		}
+	}
+	if f.mayBeCopy {
+		list = slices.DeleteFunc(list, f.isBilled)
 	}
 	return list, err
 }

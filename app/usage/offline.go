@@ -23,7 +23,7 @@ import (
 
 // ReadFolder is Usage for the folder of a load balancer that need not run. It sets Query.Who itself.
 func ReadFolder(path string, q Query) (Result, error) {
-	f := folder{path: path}
+	f := folder{path: path, mayBeCopy: true}
 	if list, err := f.list(); err != nil {
 		return Result{}, err
 	} else if len(list) == 0 {

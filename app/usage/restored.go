@@ -44,12 +44,17 @@ func (k *Keeper) RemoveBilledJournals() error {
 	defer unlock()
 	list, err := f.list()
 	for _, in := range list {
-		hasOwners := exists(f.pathOf(in.stem, openSuffix+ownersSuffix)) // the late usage of release 0.3.0 has none
-		if in.suffix == openSuffix && hasOwners && f.hasRecords(in.stem) && f.isPartOf(&in, f.fileOf(in.stem, in.period)) {
+		if f.isBilled(in) {
 			err = errors.Join(err, os.Remove(f.pathOf(in.stem, in.suffix)))
 		}
 	}
 	return err
+}
+
+// isBilled reports whether a file is a journal that has become records since it was copied.
+func (f *folder) isBilled(in file) bool {
+	return in.suffix == openSuffix && exists(f.pathOf(in.stem, openSuffix+ownersSuffix)) && // the late usage of release 0.3.0 has no owners
+		f.hasRecords(in.stem) && f.isPartOf(&in, f.fileOf(in.stem, in.period))
 }
 
 // isPartOf reports whether a file has at least as much as a journal, of each tenant and service.

@@ -460,6 +460,9 @@ func TestJournalBesideItsRecords(t *testing.T) {
 	expect := func(what string, want uint64, steps ...error) {
 		t.Helper()
 		f.number = 0 // a new process
+		if r, err := ReadFolder(f.path, Query{From: time.Unix(0, 0), To: time.Unix(60, 0)}); err != nil || len(r.Sums) != 1 || r.Sums[0].Requests != want {
+			t.Errorf("%s: before a start, the bill is %+v, want %d: %v", what, r.Sums, want, err)
+		}
 		steps = append(steps, k.RemoveBilledJournals())
 		_, err := f.tidy(time.Now(), time.Time{})
 		var got uint64
