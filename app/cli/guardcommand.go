@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"os/signal"
 	"syscall"
 	"time"
 
@@ -60,7 +62,14 @@ If both freeze, as in a frozen cgroup, the address stays.`,
 		if cfg.Standby == nil {
 			return fmt.Errorf("%s has no standby section; use \"jetway run\" instead", file)
 		}
-		daemon.AwaitStop(cfg, log) // that of a killed guard still has the track file
+		hangup := make(chan os.Signal, 1) // it would end this process; Jetway reads its file later anyway
+		signal.Notify(hangup, syscall.SIGHUP)
+		defer signal.Stop(hangup)
+		if daemon.AwaitStop(cfg, log) { // that of a killed guard still has the track file
+			if next, _, err := daemon.LoadConfigOrSaved(file); err == nil && next.Standby != nil { // else Jetway reports it
+				cfg = next
+			}
+		}
 		j := &guardedJetway{configFile: absolute(file), ownSocket: cfg.Admin.Socket}
 		if err := j.client.connectTo(cfg.Admin.Address, &cfg.Admin); err != nil {
 			return err

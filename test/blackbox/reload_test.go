@@ -364,6 +364,7 @@ func TestGuardAwaitsProcessOfKilledGuard(t *testing.T) {
 	})
 	next := harness.StartTool(t, harness.Binary(t), "guard", "-c", filepath.Join(dir, "lb.conf"))
 	harness.Eventually(t, "the next guard waits", func() bool { return strings.Contains(next.Log(), "waiting for the previous process") })
+	next.Signal(syscall.SIGHUP)
 	c.Send("x")
 	harness.Eventually(t, "the next one is ready", func() bool { return strings.Contains(next.Log(), `"ready"`) && serves() })
 }
