@@ -88,7 +88,7 @@ func (a *attempt) endSpan(f *fault) {
 	if s.fault = *f; *f != noFault {
 		s.end = time.Now()
 	}
-	if *f == noFault || r.phase > phaseWait {
+	if *f == noFault || *f == filterReplied || r.phase > phaseWait { // the cache can reply in place of the member
 		s.status = a.head.Status
 	}
 }

@@ -173,7 +173,7 @@ func (s *Server) ownUsage(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	all, err := s.bill(ctx, q)
 	if err != nil {
-		respondError(w, http.StatusUnprocessableEntity, "cannot return the usage of this time; ask for whole days of UTC, or for fewer")
+		respondError(w, http.StatusUnprocessableEntity, "cannot return the usage of this time; ask for whole days of UTC, and for fewer of them if they are many")
 		return
 	}
 	v := usage.Result{From: all.From, To: all.To, LoadBalancers: []string{"the load balancers"}, Missing: withoutNames(all.Missing), Sums: all.Sums, Total: all.Total, Records: all.Records}

@@ -20,7 +20,8 @@ type Config struct {
 	TLS TLSFiles `key:"tls"`
 	// the peer with the greatest value is preferred for the virtual address; without an active peer it is the leader
 	Priority int `key:"priority,restart" default:"100" min:"1" max:"254"`
-	// per second; highest rate when Jetway sends its full state to one peer
+	// per second; highest rate when Jetway sends its sessions and other state to one peer. It does not limit the copy of orders and stored tenants, and
+	// "warm" does not say that this copy is whole; after an interrupted one, export tenants only while all peers are connected
 	FullSyncRate int64 `key:"snapshot_rate,restart" is:"size" default:"64MiB" min:"64KiB"`
 	// how long Jetway asks clients to reconnect before `jetway handover` moves the virtual address
 	HandoverDrain time.Duration `key:"handover_drain,restart" default:"5s"`

@@ -89,7 +89,7 @@ func (s *Store) mergePart(p part, encoded []byte, from source) (sums []uint64, e
 		h = &heldCopy{id: p.Copy}
 	}
 	if p.Number > h.parts {
-		return nil, errors.New("the copy has lost its beginning")
+		return nil, errors.New("the copy was interrupted, and begins again")
 	}
 	s.copies[p.Line], h.parts, h.lastAt = h, p.Number+1, time.Now()
 	if !h.isTooLarge {
