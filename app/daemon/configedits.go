@@ -65,9 +65,10 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, inUse editedTenants, 
 		s.edits[dir.KeysFile] = edits
 		now, err := os.ReadFile(dir.KeysFile) // without it, there is nothing to lose
 		note(err)
+		mayBeDamaged := s.isBehindFiles && string(now) != o.KeysText // then a key that it lacks can be in effect
 		rows := strings.Join(slices.DeleteFunc(strings.Split(string(now), "\n"), func(line string) bool { return strings.HasPrefix(line, "#") }), "\n")
 		drops = append(drops, edits.Dropped(func(_ order.Edit, hash string, isLast bool) bool {
-			return isLast && (strings.Contains(rows, hash) || (s.notInUse != nil || len(now) == 0) && !strings.Contains(string(now), hash)) && !strings.Contains(strings.ToLower(o.KeysText), hash)
+			return isLast && (strings.Contains(rows, hash) || mayBeDamaged && !strings.Contains(string(now), hash)) && !strings.Contains(strings.ToLower(o.KeysText), hash)
 		})...)
 	}
 	return drops, failure

@@ -33,7 +33,8 @@ const (
 // stagedConfig is a prepared configuration that is not active yet, or has just
 // been committed.
 type stagedConfig struct {
-	keepsEdits bool // until the other load balancers have committed
+	keepsEdits    bool // until the other load balancers have committed
+	isBehindFiles bool // at the preparation, the files were not all in use
 
 	id          string
 	files       []stagedFile
@@ -151,7 +152,7 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
 	}
 	st := &stagedConfig{id: rand.Text(), files: files, edits: map[string]order.Edits{}, preparedAt: time.Now().UnixMilli(), expires: time.Now().Add(stagedConfigLifetime)}
-	st.notInUse = r.whyNotInUse()
+	st.isBehindFiles = r.whyNotInUse() != nil || r.files.Changed(old.AllFiles())
 	hash := hashConfig(next, time.Now())
 	p := admin.PreparedConfig{ID: st.id, CurrentVersion: configVersion(old), NewVersion: hash.version(), Changed: st.hasChanges(),
 		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters(), RouteDefaults: hash.parts[standby.RoutesPart]}

@@ -284,8 +284,11 @@ func TestApplyOfOtherKeysFileNamesDrops(t *testing.T) {
 		t.Fatal(err)
 	}
 	order.NoteEdit(filepath.Join(filepath.Dir(r.path), "old.csv"), order.Edit{Command: "key add", Key: hash})
-	if p, err := r.prepareConfig(admin.ConfigFile{Text: conf("new.csv")}); err != nil || len(p.Drops) != 1 {
-		t.Errorf("drops %q, %v", p.Drops, err)
+	for range 2 {
+		if p, err := r.prepareConfig(admin.ConfigFile{Text: conf("new.csv")}); err != nil || len(p.Drops) != 1 {
+			t.Errorf("drops %q, %v", p.Drops, err)
+		}
+		r.write("old.csv", "damaged") // the key is still in effect
 	}
 }
 
