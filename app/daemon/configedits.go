@@ -17,7 +17,7 @@ import (
 
 // noteEdits notes what commands have changed in the files that are to be replaced, and returns those whose change would be lost.
 // A file is also replaced if next names another one.
-func (s *stagedConfig) noteEdits(old, next *config.Config, inUse editedTenants, o admin.ConfigFile, drafts drafts) (drops []string, failure error) {
+func (s *stagedConfig) noteEdits(old, next *config.Config, inUse *tenantDirectory, o admin.ConfigFile, drafts drafts) (drops []string, failure error) {
 	note := func(err error) { failure = cmp.Or(failure, files.OnlyShortage(err)) }
 	dir, nextDir := &old.Tenants.Directory, &next.Tenants.Directory
 	for _, f := range s.files[1:] { // the first one is the configuration
@@ -31,17 +31,22 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, inUse editedTenants, 
 			note(err)
 			then, thenList, err := entriesOf(with, path)
 			note(err)
-			inEffect := inUse.unchangedIn(edits) // the file can have lost these since
+			inEffect := inUse.edited.unchangedIn(edits) // the file can have lost these since
 			drops = edits.Dropped(func(e order.Edit, name string, isLast bool) bool {
 				// If the new file is from after a removal, its line with that name is of another tenant.
 				isNoted := nowList != nil && thenList != nil && len(e.Removed) == len(e.Tenants) && !slices.ContainsFunc(e.Removed, func(id tenant.ID) bool {
 					isGoneToo := id > 0 && thenList.DeletedAt(id) > 0 && !thenList.HasID(id)
 					return !isGoneToo && thenList.DeletedAt(id) < max(nowList.DeletedAt(id), 1)
 				})
-				isBack := slices.ContainsFunc(e.Removed, func(id tenant.ID) bool { return id > 0 && thenList.HasID(id) && !nowList.HasID(id) }) // under any name
+				isBack := slices.ContainsFunc(e.Removed, func(id tenant.ID) bool { // under any name
+					return id > 0 && thenList.HasID(id) && !(nowList.HasID(id) && inUse.list.HasID(id))
+				})
 				edited, isLoaded := inEffect[name]
 				if !isLoaded {
 					edited = now[name]
+				}
+				if len(e.Removed) == len(e.Tenants) && !inUse.has(name) {
+					edited = tenant.Entry{}
 				}
 				return (isLast && edited != then[name] || isBack) && !isNoted
 			})
@@ -65,13 +70,32 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, inUse editedTenants, 
 		s.edits[dir.KeysFile] = edits
 		now, err := os.ReadFile(dir.KeysFile) // without it, there is nothing to lose
 		note(err)
-		mayBeDamaged := s.isBehindFiles && string(now) != o.KeysText // then a key that it lacks can be in effect
 		rows := strings.Join(slices.DeleteFunc(strings.Split(string(now), "\n"), func(line string) bool { return strings.HasPrefix(line, "#") }), "\n")
 		drops = append(drops, edits.Dropped(func(_ order.Edit, hash string, isLast bool) bool {
-			return isLast && (strings.Contains(rows, hash) || mayBeDamaged && !strings.Contains(string(now), hash)) && !strings.Contains(strings.ToLower(o.KeysText), hash)
+			return isLast && (strings.Contains(rows, hash) || s.notInUse != nil && !strings.Contains(string(now), hash)) && !strings.Contains(strings.ToLower(o.KeysText), hash)
 		})...)
 	}
 	return drops, failure
+}
+
+// catchUpEditedLocked loads files that commands have changed, as the watcher would in a moment, so that noteEdits can tell a
+// later change by hand from damage. It returns why the files are not in use.
+func (r *reloader) catchUpEditedLocked() error {
+	dir := &r.current.Load().Tenants.Directory
+	for _, path := range []string{dir.TenantsFile, dir.KeysFile} {
+		if edits, _ := order.ReadEdits(path); edits != "" && r.files.Changed([]string{path}) { // noteEdits reports the error
+			return r.catchUpLocked()
+		}
+	}
+	return r.whyNotInUse()
+}
+
+func (u *tenantDirectory) has(name string) bool {
+	if u.list == nil {
+		return false
+	}
+	_, outcome := u.list.Lookup([]byte(name), 0)
+	return outcome != tenant.Unknown
 }
 
 // editedTenants has the tenants that commands had changed when their file was loaded. A missing one has the zero Entry.

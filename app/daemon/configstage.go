@@ -33,8 +33,7 @@ const (
 // stagedConfig is a prepared configuration that is not active yet, or has just
 // been committed.
 type stagedConfig struct {
-	keepsEdits    bool // until the other load balancers have committed
-	isBehindFiles bool // at the preparation, the files were not all in use
+	keepsEdits bool // until the other load balancers have committed
 
 	id          string
 	files       []stagedFile
@@ -135,6 +134,7 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 	if err := r.checkNoUpgrade(); err != nil {
 		return admin.PreparedConfig{}, err
 	}
+	notInUse := r.catchUpEditedLocked()
 	old, drafts := r.current.Load(), drafts{}
 	defer drafts.remove()
 	next, files, err := stageFiles(old, o, drafts)
@@ -152,12 +152,12 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
 	}
 	st := &stagedConfig{id: rand.Text(), files: files, edits: map[string]order.Edits{}, preparedAt: time.Now().UnixMilli(), expires: time.Now().Add(stagedConfigLifetime)}
-	st.isBehindFiles = r.whyNotInUse() != nil || r.files.Changed(old.AllFiles())
+	st.notInUse = notInUse
 	hash := hashConfig(next, time.Now())
 	p := admin.PreparedConfig{ID: st.id, CurrentVersion: configVersion(old), NewVersion: hash.version(), Changed: st.hasChanges(),
 		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters(), RouteDefaults: hash.parts[standby.RoutesPart]}
 	p.Applied = new(r.applied())
-	if p.Drops, err = st.noteEdits(old, next, r.tenants.current().edited, o, drafts); err != nil {
+	if p.Drops, err = st.noteEdits(old, next, r.tenants.current(), o, drafts); err != nil {
 		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
 	}
 	r.staged = append(slices.DeleteFunc(r.staged, (*stagedConfig).hasExpired), st)

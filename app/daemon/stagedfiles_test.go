@@ -82,7 +82,7 @@ func TestEditsOutliveShortage(t *testing.T) {
 	order.NoteEdit(path, order.Edit{Command: "first", Tenants: []string{"acme.com"}})
 	s := &stagedConfig{files: []stagedFile{{path: c.File}, {path: path}}, edits: map[string]order.Edits{}}
 	harness.WithoutDescriptors(t, func() {
-		if _, err := s.noteEdits(c, c, editedTenants{}, admin.ConfigFile{}, drafts{path + ".draft": path}); !files.IsShortage(err) {
+		if _, err := s.noteEdits(c, c, &tenantDirectory{}, admin.ConfigFile{}, drafts{path + ".draft": path}); !files.IsShortage(err) {
 			t.Errorf("the edits: %v", err)
 		}
 		if _, _, err := entriesOf(c, path); !files.IsShortage(err) {
@@ -391,5 +391,29 @@ func TestRepairByApplyNamesDrops(t *testing.T) {
 		r.write("tenants.csv", older) // by a later command, which is not loaded yet
 		order.NoteEdit(filepath.Join(filepath.Dir(r.path), "tenants.csv"), order.Edit{Command: "again", Tenants: []string{"acme.com"}})
 		f(admin.ConfigFile{Text: conf, TenantsText: older}, "")
+	}
+}
+
+// TestApplyKnowsFilesInUse: a removal counts while an older file is refused, and a valid change by hand counts at once.
+func TestApplyKnowsFilesInUse(t *testing.T) {
+	for _, c := range []struct {
+		edit                      order.Edit
+		conf, inUse, next, wanted string
+	}{
+		{order.Edit{Command: "remove", Tenants: []string{"bolt"}, Removed: []tenant.ID{8}}, "invalid", "acme.com,7\n", "acme.com,7\nbolt,8\n", "remove"},
+		{order.Edit{Command: "remove", Tenants: []string{"bolt"}, Removed: []tenant.ID{8}}, "invalid", "acme.com,7\n", "acme.com,7\nother,8\n", "remove"},
+		{order.Edit{Command: "add", Tenants: []string{"bolt"}}, reloadConf, "acme.com,7\nbolt,8\n", "acme.com,7\nbolt,8,no\n", ""},
+	} {
+		r := newReloadFixture(t)
+		r.write("tenants.csv", c.inUse)
+		order.NoteEdit(filepath.Join(filepath.Dir(r.path), "tenants.csv"), c.edit)
+		if err := r.reload("test"); err != nil {
+			t.Fatal(err)
+		}
+		r.write("lb.conf", c.conf)
+		r.write("tenants.csv", c.next)
+		if p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: c.next}); err != nil || strings.Join(p.Drops, " ") != c.wanted {
+			t.Errorf("%q: drops %q, %v", c.next, p.Drops, err)
+		}
 	}
 }
