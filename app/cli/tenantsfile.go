@@ -63,7 +63,7 @@ func editTenantsFile(t *config.Tenants, edit func(*tenant.CSVFile) error, change
 	defer unlock()
 	file := files.BeginEdit(path)
 	saved, err := text.ReadSaved(path, config.TenantsFileSizeMax)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && saved == "" && columns.Domain+columns.State+columns.Settings+t.Directory.IssuerIDColumn != "" {
 		header := []string{"name", "id", "active", "plan"}
 		for _, name := range []string{columns.Domain, columns.State, columns.Settings, t.Directory.IssuerIDColumn} {
 			if name != "" && !slices.Contains(header, name) {
@@ -193,6 +193,9 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			}
 			if c.Name() == "set" && (c.Flags().Changed("state") || c.Flags().Changed("active")) {
 				printObstacles(c, file, args[0])
+			}
+			if why := daemon.CheckNextStart(file); why != nil {
+				return fmt.Errorf("the file is changed, but the next start keeps the saved one, because it follows a crash or reboot and %s; run jetway reload right after it", printable(why.Error()))
 			}
 			restricts := c.Name() == "set" && c.Flags().Changed("state") && c.Flag("state").Value.String() != tenant.Active.String()
 			if active, err := c.Flags().GetBool("active"); len(edited.Removed) > 0 || reusesName || restricts || err == nil && !active {

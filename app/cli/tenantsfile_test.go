@@ -325,3 +325,34 @@ func TestRemoveTakesTextID(t *testing.T) {
 		t.Error("a mistyped number counts as a text")
 	}
 }
+
+// TestEditAfterCrash: the next start holds a large change back, so the command must not report success.
+func TestEditAfterCrash(t *testing.T) {
+	file := writeConf(t, strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1)+"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
+	os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte("a,1\nb,2\nc,3\nd,4\n"), 0o600)
+	cfg, err := config.Load(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = cfg.ReadTenantList(new(tenant.PlanNumbers))
+	if err := errors.Join(err, os.MkdirAll(cfg.StateDir, 0o700), cfg.SaveCopy(), os.WriteFile(filepath.Join(cfg.StateDir, "last-start"), []byte(file+"\nruns\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for want, name := range []string{"a", "b"} {
+		var said bytes.Buffer
+		code := execute([]string{"tenants", "set", name, "--active=false", "-c", file}, io.Discard, &said)
+		if code != want || strings.Contains(said.String(), "the next start keeps the saved one") != (want == 1) {
+			t.Errorf("%s: exit code %d, %s", name, code, &said)
+		}
+	}
+}
+
+func TestAddToEmptyFile(t *testing.T) {
+	file := writeConf(t, goodConf+"tenants: {identify: [{query: t}], directory: {file: tenants.csv, state_column: state}}\n")
+	tenants := filepath.Join(filepath.Dir(file), "tenants.csv")
+	os.WriteFile(tenants, nil, 0o600)
+	code := execute([]string{"tenants", "add", "a", "-c", file}, io.Discard, io.Discard)
+	if text, _ := os.ReadFile(tenants); code != 0 || !strings.HasPrefix(string(text), "name,id,active,plan,state\na,1") {
+		t.Errorf("exit code %d, %q", code, text)
+	}
+}

@@ -100,6 +100,18 @@ func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 	return cfg, problem, err
 }
 
+// CheckNextStart returns why the next start would keep the saved files, if no Jetway runs and the last one was not stopped.
+func CheckNextStart(file string) error {
+	if config.CheckRegular(file) != nil {
+		return nil
+	}
+	if dir := config.StateDir(file); !usesFile(dir, file) || wasStopped(dir, file, systemdContainer) || isLocked(dir) {
+		return nil
+	}
+	_, problem, _ := LoadConfigOrSaved(file) // a start reports its own failure
+	return problem
+}
+
 // lastStateDir returns the one of dirs whose process was the last to use a file; empty: none has used it.
 func lastStateDir(dirs []string, file string) (last string) {
 	var lastAt time.Time
