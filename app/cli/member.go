@@ -37,8 +37,9 @@ func memberCommand() *cobra.Command {
 	var f agentFlags
 	var logs logFlags
 	c := &cobra.Command{
-		Use:   "member",
-		Short: "Announce an application to the load balancers",
+		Use:        "member",
+		SuggestFor: []string{"agent"},
+		Short:      "Announce an application to the load balancers",
 		Long: `Announces an application to the load balancers. Run it beside the application.
 On SIGTERM or SIGINT it announces the member as draining, waits for the requests
 in flight (--drain-wait) and leaves. A second signal ends it immediately.

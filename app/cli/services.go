@@ -92,7 +92,7 @@ because the members are busy.
 
 With --by, it shows the figures of the last hour on all load balancers, of any
 tenant: errors are responses with 5xx, latency is the 99th percentile, and time
-is the time at members.`,
+is the time at members. An ID that is a text is shown as its derived number.`,
 		Example: "  jetway tenants top -n 50\n  jetway tenants top --by errors",
 		Args:    noArguments,
 	}
