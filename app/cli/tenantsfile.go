@@ -161,6 +161,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		var edited order.Edit
 		var written time.Time
 		var reusesName bool
+		isDown := daemon.IsDown(file)
 		err = editTenantsFile(t, func(f *tenant.CSVFile) error {
 			ended, err := endKeysWithTenants(c.ErrOrStderr(), t, f, c.Name() == "import", func() (err error) {
 				result, err = edit(f, t, args)
@@ -171,12 +172,17 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 				}
 				return err
 			})
+			if isDown && c.Name() != "import" && !f.HidesGaps() { // a running Jetway can hold these back too
+				edited.Before = config.FileHash(t.Directory.TenantsFile)
+			}
 			if c.Name() == "remove" { // Jetway may not run, and then cannot find them at its start
 				edited.Ended = ended
 			}
 			return err
 		}, func() {
-			written = time.Now()
+			if written = time.Now(); edited.Before != "" {
+				edited.After = config.FileHash(t.Directory.TenantsFile)
+			}
 			noteEdit(c, t.Directory.TenantsFile, args, edited)
 		})
 		if err == nil {
@@ -194,8 +200,8 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			if c.Name() == "set" && (c.Flags().Changed("state") || c.Flags().Changed("active")) {
 				printObstacles(c, file, args[0])
 			}
-			if why := daemon.CheckNextStart(file); why != nil {
-				return fmt.Errorf("the file is changed, but the next start keeps the saved one, because it follows a crash or reboot and %s; run jetway reload right after it", printable(why.Error()))
+			if err := requireNextStart(file); err != nil {
+				return err
 			}
 			restricts := c.Name() == "set" && c.Flags().Changed("state") && c.Flag("state").Value.String() != tenant.Active.String()
 			if active, err := c.Flags().GetBool("active"); len(edited.Removed) > 0 || reusesName || restricts || err == nil && !active {
@@ -219,6 +225,14 @@ func requireSameFiles(file string, edited *config.Tenants) error {
 		return nil
 	}
 	return fmt.Errorf("%s has got another tenant directory meanwhile, and only the former one is changed; try again", file)
+}
+
+// requireNextStart returns why the start after a crash will not use a file that was just changed.
+func requireNextStart(file string) error {
+	if why := daemon.CheckNextStart(file); why != nil {
+		return fmt.Errorf("the file is changed, but the next start keeps the saved one, because it follows a crash or reboot and %s; run jetway reload right after it", printable(why.Error()))
+	}
+	return nil
 }
 
 // requireReloading returns why a running Jetway will not use a file that was just changed.

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"jetway/app/config"
+	"jetway/app/daemon"
 	"jetway/tenant"
 	"jetway/test/harness"
 )
@@ -326,7 +327,7 @@ func TestRemoveTakesTextID(t *testing.T) {
 	}
 }
 
-// TestEditAfterCrash: the next start holds a large change back, so the command must not report success.
+// TestEditAfterCrash: the next start applies what only commands have changed. If it will hold the file back, a command must not report success.
 func TestEditAfterCrash(t *testing.T) {
 	file := writeConf(t, strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1)+"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
 	os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte("a,1\nb,2\nc,3\nd,4\n"), 0o600)
@@ -338,13 +339,21 @@ func TestEditAfterCrash(t *testing.T) {
 	if err := errors.Join(err, os.MkdirAll(cfg.StateDir, 0o700), cfg.SaveCopy(), os.WriteFile(filepath.Join(cfg.StateDir, "last-start"), []byte(file+"\nruns\n"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	for want, name := range []string{"a", "b"} {
+	run := func(want int, args ...string) {
+		t.Helper()
 		var said bytes.Buffer
-		code := execute([]string{"tenants", "set", name, "--active=false", "-c", file}, io.Discard, &said)
-		if code != want || strings.Contains(said.String(), "the next start keeps the saved one") != (want == 1) {
-			t.Errorf("%s: exit code %d, %s", name, code, &said)
+		code := execute(append([]string{"tenants", "-c", file}, args...), io.Discard, &said)
+		_, held, err := daemon.LoadConfigOrSaved(file)
+		if code != want || err != nil || (held != nil) != (want == 1) || strings.Contains(said.String(), "the next start keeps the saved one") != (want == 1) {
+			t.Errorf("%q: exit code %d, %s; the start says %v, %v", args, code, &said, held, err)
 		}
 	}
+	run(0, "set", "a", "--active=false")
+	run(0, "set", "b", "--active=false")
+	run(0, "remove", "c")
+	run(0, "add", "c")
+	os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte("a,1,false\nb,2,false\nd,4\n"), 0o600)
+	run(1, "add", "e")
 }
 
 func TestAddToEmptyFile(t *testing.T) {

@@ -138,6 +138,9 @@ func (c *Config) TenantsFileHash() string {
 	return c.fileFingerprints[c.Tenants.Directory.TenantsFile].hash
 }
 
+// FileHash returns what TenantsFileHash would for the file at path; empty: it cannot be read.
+func FileHash(path string) string { return fingerprintFile(path).hash }
+
 // IsSaved reports whether the copy in the folder for state has the text of this configuration.
 func (c *Config) IsSaved() bool {
 	saved, err := readFileMax(filepath.Join(c.StateDir, savedConfig), yamlSizeMax)

@@ -57,11 +57,7 @@ type TenantsFile struct {
 // ReadTenantList reads the tenants file, and adds its warnings to those of c. It returns nil if
 // there is none. Call it before other goroutines get c.
 func (c *Config) ReadTenantList(numbers *tenant.PlanNumbers) (*tenant.List, error) {
-	if c.Tenants.DirectoryPlaces {
-		for name := range c.domainNames() {
-			numbers.KeepDomain(name)
-		}
-	}
+	c.keepDomains(numbers)
 	if c.tenantsFile == "" {
 		return nil, nil
 	}
@@ -82,6 +78,25 @@ func (c *Config) ReadTenantList(numbers *tenant.PlanNumbers) (*tenant.List, erro
 		c.tenantsText.Store(new(f.text))
 	}
 	return f.List, nil
+}
+
+// ReadOtherList reads another tenants file as this configuration would.
+func (c *Config) ReadOtherList(path string) (*tenant.List, error) {
+	numbers := new(tenant.PlanNumbers)
+	c.keepDomains(numbers)
+	f, err := c.Tenants.LoadFile(path, numbers)
+	if err != nil {
+		return nil, err
+	}
+	return f.List, nil
+}
+
+func (c *Config) keepDomains(numbers *tenant.PlanNumbers) {
+	if c.Tenants.DirectoryPlaces {
+		for name := range c.domainNames() {
+			numbers.KeepDomain(name)
+		}
+	}
 }
 
 // LoadFile reads a tenants file: a table with name, id, active, plan and hosts, or YAML with a

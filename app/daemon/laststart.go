@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"jetway/app/config"
+	"jetway/app/order"
 	"jetway/internal/files"
 	"jetway/tenant"
 )
@@ -100,12 +101,18 @@ func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 	return cfg, problem, err
 }
 
+// IsDown reports whether a Jetway has used a file, and none runs now.
+func IsDown(file string) bool {
+	if config.CheckRegular(file) != nil {
+		return false
+	}
+	dir := config.StateDir(file)
+	return usesFile(dir, file) && !isLocked(dir)
+}
+
 // CheckNextStart returns why the next start would keep the saved files, if no Jetway runs and the last one was not stopped.
 func CheckNextStart(file string) error {
-	if config.CheckRegular(file) != nil {
-		return nil
-	}
-	if dir := config.StateDir(file); !usesFile(dir, file) || wasStopped(dir, file, systemdContainer) || isLocked(dir) {
+	if !IsDown(file) || wasStopped(config.StateDir(file), file, systemdContainer) {
 		return nil
 	}
 	_, problem, _ := LoadConfigOrSaved(file) // a start reports its own failure
@@ -212,6 +219,13 @@ func compareSaved(last, next *config.Config) error {
 			return err
 		}
 		sides[i] = directoryOfFile(c, list)
+	}
+	path := next.Tenants.Directory.TenantsFile
+	edits, _ := order.ReadEdits(path)                               // without them, any change can be an accident
+	if edits.Lead(last.TenantsFileHash(), next.TenantsFileHash()) { // it would have applied them one by one
+		if edited, err := last.ReadOtherList(path); err == nil {
+			sides[0] = directoryOfFile(last, edited)
+		}
 	}
 	if err := checkShrink(sides[0], sides[1]); err != nil || last.ApplyLargeChanges {
 		return err
