@@ -96,8 +96,12 @@ func (s *Server) Metrics() metrics.Collector {
 		metrics.Counter("connections_shed_total", "Slow and idle client connections that Jetway closed because memory was short.", load(&s.memory.closed)),
 		metrics.Gauge("memory_limit_bytes", "Memory that this process may use, from its cgroup, GOMEMLIMIT or the machine; 0: unknown.", func(s *Server) float64 { return float64(s.memory.limit) }),
 		metrics.Gauges("tls_cert_not_after_seconds{listener,cert_file}", "When a certificate expires, in Unix seconds.", func(s *Server, send metrics.Send) {
+			sent := map[[2]string]bool{} // a listener can name a file twice
 			s.eachCertificate(func(listener string, p *certs.Pair) {
-				send(float64(p.Loaded.Leaf.NotAfter.Unix()), listener, p.CertFile)
+				if labels := [2]string{listener, p.CertFile}; !sent[labels] {
+					sent[labels] = true
+					send(float64(p.Loaded.Leaf.NotAfter.Unix()), listener, p.CertFile)
+				}
 			})
 		}),
 		metrics.Counters("cache_requests_total{result}", "Requests that the cache has seen, by result.", func(s *Server, send metrics.Send) {

@@ -15,9 +15,15 @@ import (
 // all others.
 type tenantSeries struct {
 	mu           sync.Mutex // guards all below
-	counts       map[int64]tenantCount
+	counts       map[tenantLabels]tenantCount
 	started      bool   // update was called before
 	countedAsOwn uint64 // requests that were reported in own counters that no longer exist
+}
+
+// tenantLabels identifies a counter. A renamed tenant begins a new one.
+type tenantLabels struct {
+	id   int64
+	name string
 }
 
 type tenantCount struct {
@@ -54,11 +60,12 @@ func (s *tenantSeries) send(busiest []traffic.TenantUsage, others uint64, send m
 func (s *tenantSeries) update(top []traffic.TenantUsage, others uint64) (own []uint64, other uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := make(map[int64]tenantCount, len(top))
+	now := make(map[tenantLabels]tenantCount, len(top))
 	own = make([]uint64, len(top))
 	other = others
 	for i, t := range top {
-		c, known := s.counts[t.ID]
+		labels := tenantLabels{t.ID, t.Name}
+		c, known := s.counts[labels]
 		switch {
 		case known && t.Requests < c.countedAsOther+c.own: // it was removed from the usage counter and is back
 			s.countedAsOwn += c.own
@@ -67,12 +74,12 @@ func (s *tenantSeries) update(top []traffic.TenantUsage, others uint64) (own []u
 			c.countedAsOther = t.Requests
 		}
 		c.own = t.Requests - c.countedAsOther
-		now[t.ID] = c
+		now[labels] = c
 		own[i] = c.own
 		other += c.countedAsOther
 	}
-	for id, c := range s.counts {
-		if _, stays := now[id]; !stays {
+	for labels, c := range s.counts {
+		if _, stays := now[labels]; !stays {
 			s.countedAsOwn += c.own
 		}
 	}

@@ -70,3 +70,16 @@ func TestTenantNamedOther(t *testing.T) {
 		t.Errorf("%v, expected %s", got, want)
 	}
 }
+
+func TestTenantSeriesOfRenamedTenant(t *testing.T) {
+	var s tenantSeries
+	for _, step := range []struct {
+		name                 string
+		requests, own, other uint64
+	}{{"a", 5, 5, 0}, {"b", 5, 0, 0}, {"b", 305, 300, 0}, {"a", 306, 0, 1}} {
+		own, other := s.update([]traffic.TenantUsage{{ID: 1, Name: step.name, Requests: step.requests}}, 0)
+		if own[0] != step.own || other != step.other {
+			t.Errorf("%+v: got %d and %d", step, own[0], other)
+		}
+	}
+}
