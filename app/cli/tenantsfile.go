@@ -172,7 +172,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 				}
 				return err
 			})
-			if isDown && c.Name() != "import" && !f.HidesGaps() { // a running Jetway can hold these back too
+			if isDown && c.Name() != "import" { // a running Jetway can hold that back too
 				edited.Before = config.FileHash(t.Directory.TenantsFile)
 			}
 			if c.Name() == "remove" { // Jetway may not run, and then cannot find them at its start
@@ -230,7 +230,7 @@ func requireSameFiles(file string, edited *config.Tenants) error {
 // requireNextStart returns why the start after a crash will not use a file that was just changed.
 func requireNextStart(file string) error {
 	if why := daemon.CheckNextStart(file); why != nil {
-		return fmt.Errorf("the file is changed, but the next start keeps the saved one, because it follows a crash or reboot and %s; run jetway reload right after it", printable(why.Error()))
+		return fmt.Errorf("the file is changed, but the next start keeps the saved one, because it follows a crash or reboot and %s; correct this, or if it is meant, run jetway reload right after the start", printable(why.Error()))
 	}
 	return nil
 }
@@ -243,11 +243,14 @@ func requireReloading(c *cobra.Command, file string) error {
 	return nil
 }
 
-// requireWholeFile refuses an edit that would hide the gaps of a tenants file, unless a running Jetway has accepted these. Any
+// requireWholeFile refuses an edit that would hide the gaps of a tenants file, unless Jetway has accepted these or was stopped. Any
 // refusal counts, because it names only its first cause.
 func requireWholeFile(c *cobra.Command, file string) error {
 	if name, reason := whyNotReloading(c, file); reason != "" {
 		return fmt.Errorf("nothing is changed, as this would add a column or last line end that the tenants file may have lost; %s does not use its files yet, because %s", name, reason)
+	}
+	if why := daemon.CheckNextStart(file); why != nil {
+		return fmt.Errorf("nothing is changed, as this would add a column or last line end that the tenants file may have lost; the next start keeps the saved files, because it follows a crash or reboot and %s", printable(why.Error()))
 	}
 	return nil
 }
@@ -351,7 +354,7 @@ func tenantsAdd() *cobra.Command {
 	var inactive bool
 	c := &cobra.Command{Use: "add NAME", Short: "Add a tenant", Long: "Adds a tenant and prints its id: the next free one, unless one is given. With peers\nor sites, it is one that no other load balancer gives out. It can be in the\ntenant_range of any domain.\n\nA name whose line an editor has removed can get its id back. An id is remembered\nonly once Jetway has loaded the file. A script that holds the file open must\nopen it again after this command, which replaces it.\n\nIf an editor has renamed a tenant, its tokens and certificates count for the next\none with the old name, unless you first send DELETE /api/v1/tenants/OLD-NAME.\n\nWithout acme, an own host needs a certificate file; nothing warns if none fits.\nIts target can be any service without allow_from or listeners, so do not let\ncustomers choose that.",
 		Example: "  jetway tenants add acme.com\n  jetway tenants add acme.com --id 42 --plan gold --hosts www.acme.com=shop.example.com"}
-	c.Flags().Int64Var(&id, "id", 0, "`number` of the tenant")
+	c.Flags().Int64Var(&id, "id", 0, "`number` of the tenant; 0: the next free one")
 	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")
 	c.Flags().StringArrayVar(&hosts, "hosts", nil, hostsFlagHelp)
 	c.Flags().BoolVar(&inactive, "inactive", false, "disable the tenant: Jetway refuses its requests")

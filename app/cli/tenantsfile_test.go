@@ -330,7 +330,9 @@ func TestRemoveTakesTextID(t *testing.T) {
 // TestEditAfterCrash: the next start applies what only commands have changed. If it will hold the file back, a command must not report success.
 func TestEditAfterCrash(t *testing.T) {
 	file := writeConf(t, strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1)+"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
-	os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte("a,1\nb,2\nc,3\nd,4\n"), 0o600)
+	const saved = "a,1\nb,2\nc,3\nd,4,true,gold\n"
+	tenants, given := filepath.Join(filepath.Dir(file), "tenants.csv"), file
+	os.WriteFile(tenants, []byte(saved), 0o600)
 	cfg, err := config.Load(file)
 	if err != nil {
 		t.Fatal(err)
@@ -342,9 +344,9 @@ func TestEditAfterCrash(t *testing.T) {
 	run := func(want int, args ...string) {
 		t.Helper()
 		var said bytes.Buffer
-		code := execute(append([]string{"tenants", "-c", file}, args...), io.Discard, &said)
+		code := execute(append([]string{"tenants", "-c", given}, args...), io.Discard, &said)
 		_, held, err := daemon.LoadConfigOrSaved(file)
-		if code != want || err != nil || (held != nil) != (want == 1) || strings.Contains(said.String(), "the next start keeps the saved one") != (want == 1) {
+		if code != want || err != nil || (held != nil) != (want == 1) || strings.Contains(said.String(), "the next start keeps the saved") != (want == 1) {
 			t.Errorf("%q: exit code %d, %s; the start says %v, %v", args, code, &said, held, err)
 		}
 	}
@@ -352,8 +354,21 @@ func TestEditAfterCrash(t *testing.T) {
 	run(0, "set", "b", "--active=false")
 	run(0, "remove", "c")
 	run(0, "add", "c")
-	os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte("a,1,false\nb,2,false\nd,4\n"), 0o600)
+	os.WriteFile(tenants, []byte("a,1,false\nb,2,false\nd,4\n"), 0o600)
 	run(1, "add", "e")
+
+	os.WriteFile(tenants, []byte("a,1\nb,2\nc,3\nd,4"), 0o600) // "d" has lost its plan
+	run(1, "add", "e")
+	if text, _ := os.ReadFile(tenants); strings.Contains(string(text), "\ne,") {
+		t.Errorf("the command has hidden that the file is cut: %q", text)
+	}
+
+	os.WriteFile(tenants, []byte(saved), 0o600)
+	link := filepath.Join(t.TempDir(), "link")
+	os.Symlink(filepath.Dir(file), link)
+	given = filepath.Join(link, filepath.Base(file))
+	run(0, "set", "c", "--active=false")
+	run(0, "set", "d", "--active=false")
 }
 
 func TestAddToEmptyFile(t *testing.T) {

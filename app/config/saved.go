@@ -138,6 +138,9 @@ func (c *Config) TenantsFileHash() string {
 	return c.fileFingerprints[c.Tenants.Directory.TenantsFile].hash
 }
 
+// TenantsSource returns the file that has the tenants of c: the one that it names, or a copy or draft.
+func (c *Config) TenantsSource() string { return c.tenantsFile }
+
 // FileHash returns what TenantsFileHash would for the file at path; empty: it cannot be read.
 func FileHash(path string) string { return fingerprintFile(path).hash }
 

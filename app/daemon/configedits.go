@@ -45,10 +45,12 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, inUse *tenantDirector
 				if !isLoaded {
 					edited = now[name]
 				}
-				if len(e.Removed) == len(e.Tenants) && !inUse.has(name) {
+				isRemoval := len(e.Removed) == len(e.Tenants)
+				if isRemoval && !inUse.has(name) {
 					edited = tenant.Entry{}
 				}
-				return (isLast && edited != then[name] || isBack) && !isNoted
+				isUnknown := !isLoaded && !isRemoval && s.notInUse != nil && edited == tenant.Entry{} // the damaged file no longer shows it
+				return (isLast && (edited != then[name] || isUnknown) || isBack) && !isNoted
 			})
 		}
 	}
@@ -108,6 +110,9 @@ type editedTenants struct {
 func readEditedTenants(cfg *config.Config) (edited editedTenants) {
 	path := cfg.Tenants.Directory.TenantsFile
 	edited.edits, _ = order.ReadEdits(path)
+	if source := cfg.TenantsSource(); source != path && config.CheckRegular(source) == nil {
+		path, edited.edits = source, edited.edits.Until(cfg.TenantsFileHash()) // the start after a crash has kept its copy
+	}
 	changes := slices.DeleteFunc(edited.edits.List(), func(e order.Edit) bool { return len(e.Removed) == len(e.Tenants) })
 	if len(changes) == 0 {
 		return editedTenants{}

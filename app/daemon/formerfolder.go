@@ -48,7 +48,7 @@ func (p *predecessor) checkNewName(cfg *config.Config) error {
 
 // warnOfNewName is for a start that checkNewName has let pass, and that can still be a rename.
 func warnOfNewName(cfg *config.Config, log zerolog.Logger) {
-	if dir := lastStateDir(cfg.FormerStateDirs(), cfg.File); dir != "" && (string(readRecord(dir)) != startRecord(cfg.File, false) || !isLocked(dir)) {
+	if dir := lastStateDir(cfg.FormerStateDirs(), cfg.File); dir != "" && (!isRecorded(dir, cfg.File, false) || !isLocked(dir)) {
 		log.Warn().Str("state_dir", cfg.StateDir).Str("former", dir).
 			Msg("starting with an empty folder for state; if this load balancer was renamed, stop it, and replace that folder by the former one")
 	}

@@ -81,7 +81,7 @@ func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 		return cfg, problem, err
 	}
 	if dir := lastStateDir(cfg.PossibleStateDirs(), file); dir != "" {
-		if err := cfg.CheckSavedVariables(dir, string(readRecord(dir)) == startRecord(file, false)); err != nil {
+		if err := cfg.CheckSavedVariables(dir, isRecorded(dir, file, false)); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -132,15 +132,32 @@ func lastStateDir(dirs []string, file string) (last string) {
 
 // usesFile reports whether the last process with a folder for state has used a file.
 func usesFile(dir, file string) bool {
+	return dir != "" && isRecordOf(readRecord(dir), file)
+}
+
+// isRecordOf reports whether a startRecord is for a file, also if a link leads to its folder.
+func isRecordOf(record []byte, file string) bool {
 	path, _ := filepath.Abs(file)
-	return dir != "" && strings.HasPrefix(string(readRecord(dir)), path+"\n")
+	if strings.HasPrefix(string(record), path+"\n") {
+		return true
+	}
+	recorded, _, isWhole := strings.Cut(string(record), "\n")
+	a, errA := os.Stat(filepath.Dir(recorded))
+	b, errB := os.Stat(filepath.Dir(path))
+	return isWhole && filepath.Base(recorded) == filepath.Base(path) && errA == nil && errB == nil && os.SameFile(a, b)
+}
+
+// isRecorded reports whether a folder for state has the startRecord of these arguments.
+func isRecorded(dir, file string, stopped bool) bool {
+	record := readRecord(dir)
+	_, end, _ := strings.Cut(string(record), "\n")
+	return isRecordOf(record, file) && end != "" && strings.HasSuffix(startRecord(file, stopped), "\n"+end)
 }
 
 // hasUsedFile is usesFile, also for a folder that is read-only now. Its orders still count, so the file must not end them.
 func hasUsedFile(dir, file string) bool {
-	path, _ := filepath.Abs(file)
 	record, _ := os.ReadFile(filepath.Join(dir, lastStart)) // it is missing before the first start
-	return dir != "" && strings.HasPrefix(string(record), path+"\n")
+	return dir != "" && isRecordOf(record, file)
 }
 
 // loadConfigOrSaved also gets the file that systemd writes when it boots a container.
@@ -173,7 +190,7 @@ func loadConfigOrSaved(file, containerFile string) (cfg *config.Config, problem,
 
 // wasStopped reports whether an operator has stopped the last process with a folder for state, and no boot has followed.
 func wasStopped(dir, file, containerFile string) bool {
-	return string(readRecord(dir)) == startRecord(file, true) && !hasContainerBooted(containerFile, dir)
+	return isRecorded(dir, file, true) && !hasContainerBooted(containerFile, dir)
 }
 
 // hasContainerBooted reports whether a container with systemd has booted since the record in a folder for state was

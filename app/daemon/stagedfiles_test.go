@@ -10,7 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"jetway/app/admin"
+	"jetway/app/config"
 	"jetway/app/order"
 	"jetway/internal/files"
 	"jetway/tenant"
@@ -414,6 +417,33 @@ func TestApplyKnowsFilesInUse(t *testing.T) {
 		r.write("tenants.csv", c.next)
 		if p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: c.next}); err != nil || strings.Join(p.Drops, " ") != c.wanted {
 			t.Errorf("%q: drops %q, %v", c.next, p.Drops, err)
+		}
+	}
+}
+
+// TestApplyAfterCrashNamesDrops: the start has kept its copy, which has the first command's change. Only the damaged file had the second.
+func TestApplyAfterCrashNamesDrops(t *testing.T) {
+	r := newReloadFixture(t)
+	path := filepath.Join(filepath.Dir(r.path), "tenants.csv")
+	r.write("copy.csv", "acme.com,7,no\n")
+	r.write("tenants.csv", "name,id\nacme.com,seven,\"\n")
+	cfg, err := config.Load(r.path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.UseTenantsFile(filepath.Join(filepath.Dir(r.path), "copy.csv"))
+	order.NoteEdit(path, order.Edit{Command: "set", Tenants: []string{"acme.com"}})
+	order.NoteEdit(path, order.Edit{Command: "add", Tenants: []string{"new.com"}, Before: cfg.TenantsFileHash(), After: "lost"})
+	inUse, err := newTenants(zerolog.Nop()).prepare(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]string{"acme.com,7\n": "set add", "acme.com,7,no\n": "add"} {
+		r.write("draft.csv", text)
+		s := &stagedConfig{files: []stagedFile{{path: r.path}, {path: path}}, edits: map[string]order.Edits{}, notInUse: os.ErrInvalid}
+		drops, err := s.noteEdits(cfg, cfg, inUse, admin.ConfigFile{}, drafts{filepath.Join(filepath.Dir(r.path), "draft.csv"): path})
+		if err != nil || strings.Join(drops, " ") != want {
+			t.Errorf("%q: drops %q, %v", text, drops, err)
 		}
 	}
 }

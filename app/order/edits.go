@@ -88,6 +88,15 @@ func (e Edits) Lead(from, to string) bool {
 	return at != "" && at == to
 }
 
+// Until returns the edits before the last one that began with a file with this hash.
+func (e Edits) Until(hash string) Edits {
+	at := strings.LastIndex(string(e), `"before":"`+hash+`"`)
+	if at < 0 {
+		return e
+	}
+	return e[:max(strings.LastIndexByte(string(e[:at]), '\n'), 0)]
+}
+
 // droppedMax is how many dropped changes are named.
 const droppedMax = 20
 
