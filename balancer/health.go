@@ -21,9 +21,9 @@ type HealthConfig struct {
 	Host string `key:"host" is:"host"`
 	// type http: good status codes, such as 200-299,404
 	ExpectedStatus []StatusRange `key:"status" is:"status codes" default:"200-399"`
-	// type http: text that must be in the first 64 KiB of the response; empty: any
+	// type http: text that must be in the first 64 KiB of the response, which must end or be longer; empty: any
 	ExpectedText string `key:"body"`
-	// time between two checks of a member, plus or minus a tenth
+	// time between two checks of a member, plus or minus a tenth; while `fall` or `rise` is being counted, a fifth of it and at most 1s; a check that a reload changes applies from the next one
 	Interval time.Duration `key:"interval" default:"2s" min:"50ms" max:"1h"`
 	// for one check.
 	// After a start or upgrade, a member that was down gets requests after one good check, or after 1 s without a result, and so does one that is added in the first 10 s. Only one that hangs
@@ -38,7 +38,7 @@ type HealthConfig struct {
 	Failures int `key:"failures" default:"5" max:"10000"`
 	// responses with status 500, 502, 503 and 504 count as failed requests
 	ServerErrors bool `key:"server_errors"`
-	// share of the members that may be out for bad responses, also to checks, at the same time, but at least one unless it is 0%; if more are, Jetway uses them again, although it lists them as down
+	// share of the members that may be out for bad responses, also to checks, at the same time, but at least one unless it is 0%; if more or all are, Jetway uses them again, although it lists them as down
 	MaxEjected float64 `key:"max_ejected" is:"percentage" default:"50%"`
 	// time in which the load of a new or returned member grows to its full share; 0s: no slow start; one that has begun keeps its time, unless `jetway restore` ends it; `affinity: source` has none, nor have members while all are in it, or a member that was only drained, that returns because its check is removed, or that joins within this time after the first one, a start or an upgrade
 	SlowStart time.Duration `key:"slow_start" default:"30s"`
