@@ -343,3 +343,17 @@ func TestWrongClock(t *testing.T) {
 		t.Error("a deletion lost against an older record of a clock that is ahead")
 	}
 }
+
+func TestPeerLearnsRaisedTimeout(t *testing.T) {
+	a := newStore(t, Options{Node: 1, Replicated: true})
+	b := newStore(t, Options{Node: 2, Replicated: true})
+	var cursors [Shards]uint64
+	now := time.Now()
+	a.Learn(Session{Key: key(1), Member: 7, Timeout: time.Minute}, now)
+	pull(t, a, b, &cursors, now)
+	a.GetAndExtend(key(1), now.Add(time.Second), time.Hour)
+	pull(t, a, b, &cursors, now.Add(time.Second))
+	if member, _ := b.GetAndExtend(key(1), now.Add(10*time.Minute), time.Hour); member != 7 {
+		t.Errorf("the peer has member %d", member)
+	}
+}

@@ -206,7 +206,8 @@ func (s *Store) extendLocking(sh *shard, k *SessionKey, expiry uint32, now time.
 	}
 	sh.update(c, e, expiry)
 	due := timeout/4 - time.Duration(expiryTolerance(timeout))*expiryUnit
-	if s.options.Replicated && now.Sub(e.stamp.Time()) >= max(due, time.Millisecond) {
+	isRaised := e.timeout() < min(timeout, timeoutMask*time.Second) // by a reload; the copies of peers would end first
+	if s.options.Replicated && (isRaised || now.Sub(e.stamp.Time()) >= max(due, time.Millisecond)) {
 		sh.removeFromDigest(e)
 		e.stamp = s.clock.Next(now, e.stamp)
 		e.setTimeout(timeout)
