@@ -121,10 +121,7 @@ func checkImportedIDs(c *cobra.Command, f *tenant.CSVFile, more []tenant.Entry) 
 func noteEdit(c *cobra.Command, path string, args []string, e order.Edit) {
 	file, _ := c.Flags().GetString("config")
 	if cfg, err := config.Outline(file); err != nil || !hasOthers(cfg) && len(e.Removed) == 0 && e.Key == "" {
-		if e.Before == "" {
-			return
-		}
-		e.Tenants = nil // only the next start needs it
+		return
 	}
 	e.Command = c.CommandPath() + " " + args[0]
 	if c.Name() == "remove" && len(e.Removed) == 1 && e.Removed[0] > 0 { // an operator repeats it where the name can have its next tenant

@@ -57,7 +57,11 @@ type TenantsFile struct {
 // ReadTenantList reads the tenants file, and adds its warnings to those of c. It returns nil if
 // there is none. Call it before other goroutines get c.
 func (c *Config) ReadTenantList(numbers *tenant.PlanNumbers) (*tenant.List, error) {
-	c.keepDomains(numbers)
+	if c.Tenants.DirectoryPlaces {
+		for name := range c.domainNames() {
+			numbers.KeepDomain(name)
+		}
+	}
 	if c.tenantsFile == "" {
 		return nil, nil
 	}
@@ -78,25 +82,6 @@ func (c *Config) ReadTenantList(numbers *tenant.PlanNumbers) (*tenant.List, erro
 		c.tenantsText.Store(new(f.text))
 	}
 	return f.List, nil
-}
-
-// ReadOtherList reads another tenants file as this configuration would.
-func (c *Config) ReadOtherList(path string) (*tenant.List, error) {
-	numbers := new(tenant.PlanNumbers)
-	c.keepDomains(numbers)
-	f, err := c.Tenants.LoadFile(path, numbers)
-	if err != nil {
-		return nil, err
-	}
-	return f.List, nil
-}
-
-func (c *Config) keepDomains(numbers *tenant.PlanNumbers) {
-	if c.Tenants.DirectoryPlaces {
-		for name := range c.domainNames() {
-			numbers.KeepDomain(name)
-		}
-	}
 }
 
 // LoadFile reads a tenants file: a table with name, id, active, plan and hosts, or YAML with a

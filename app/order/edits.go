@@ -27,9 +27,6 @@ type Edit struct {
 	// The tenant of Key, as the tenants file had it.
 	Owner string     `json:"owner,omitempty"`
 	Who   tenant.Who `json:"who,omitzero"`
-	// The hashes of a tenants file around an edit while Jetway is down, so that a start after a crash or reboot does not take it for an accident.
-	Before string `json:"before,omitempty"`
-	After  string `json:"after,omitempty"`
 }
 
 // EditsFile returns the file for the edits of a file. It has one line for each, and "jetway apply" empties it.
@@ -75,26 +72,6 @@ func (e Edits) List() (list []Edit) {
 		}
 	}
 	return list
-}
-
-// Lead reports whether nothing but edits has changed a file from one hash to another.
-func (e Edits) Lead(from, to string) bool {
-	at := ""
-	for _, edit := range e.List() {
-		if edit.Before != "" && (edit.Before == from || edit.Before == at) {
-			at = edit.After
-		}
-	}
-	return at != "" && at == to
-}
-
-// Until returns the edits before the last one that began with a file with this hash.
-func (e Edits) Until(hash string) Edits {
-	at := strings.LastIndex(string(e), `"before":"`+hash+`"`)
-	if at < 0 {
-		return e
-	}
-	return e[:max(strings.LastIndexByte(string(e[:at]), '\n'), 0)]
 }
 
 // droppedMax is how many dropped changes are named.

@@ -229,7 +229,9 @@ func (p *Prober) checkHTTP(conn net.Conn, t *balancer.CheckTarget) (int, error) 
 	req.SetMethod(fasthttp.MethodGet)
 	req.SetRequestURI(h.Path)
 	req.SetHost(t.Endpoint.Address)
-	if h.Host != "" {
+	if strings.Contains(h.Host, ":") {
+		req.SetHost("[" + h.Host + "]")
+	} else if h.Host != "" {
 		req.SetHost(h.Host)
 	}
 	req.SetUserAgent(userAgent)

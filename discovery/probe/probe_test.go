@@ -548,3 +548,17 @@ func TestMemberThatRefusesOtherNames(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckWithIPv6Host(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Host != "[fd00::1]" {
+			w.WriteHeader(http.StatusBadRequest)
+		}
+	}))
+	defer server.Close()
+	h := standard(balancer.CheckHTTP)
+	h.Host = "fd00::1"
+	s := newSite(t, h, nil)
+	s.SetMembers([]balancer.Member{at(t, server.URL)})
+	s.await(t, balancer.StateUp, "status 200")
+}

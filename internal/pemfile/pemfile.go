@@ -210,6 +210,8 @@ func ReadPair(certFile, keyFile string) (pair *tls.Certificate, notes []*Error, 
 	all := slices.DeleteFunc(slices.Clone(issues), func(old certificate) bool {
 		return slices.ContainsFunc(issues, func(c certificate) bool { return c.renews(old) })
 	})
+	hasEnded := func(c certificate) bool { return c.parsed != nil && time.Now().After(c.parsed.NotAfter) }
+	all = append(slices.DeleteFunc(slices.Clone(all), hasEnded), slices.DeleteFunc(all, func(c certificate) bool { return !hasEnded(c) })...) // the last choice
 	key, keyBlock, besideKey, err := readKey(keyFile)
 	if err != nil {
 		return nil, nil, err
