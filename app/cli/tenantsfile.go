@@ -161,7 +161,6 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		var edited order.Edit
 		var written time.Time
 		var reusesName bool
-		isDown := daemon.IsDown(file)
 		err = editTenantsFile(t, func(f *tenant.CSVFile) error {
 			ended, err := endKeysWithTenants(c.ErrOrStderr(), t, f, c.Name() == "import", func() (err error) {
 				result, err = edit(f, t, args)
@@ -172,18 +171,16 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 				}
 				return err
 			})
-			if isDown && c.Name() != "import" { // a running Jetway can hold that back too
-				edited.Before = config.FileHash(t.Directory.TenantsFile)
-			}
 			if c.Name() == "remove" { // Jetway may not run, and then cannot find them at its start
 				edited.Ended = ended
 			}
 			return err
 		}, func() {
-			if written = time.Now(); edited.Before != "" {
-				edited.After = config.FileHash(t.Directory.TenantsFile)
-			}
+			written = time.Now()
 			noteEdit(c, t.Directory.TenantsFile, args, edited)
+			if err := daemon.AcceptTenantsFile(file, t.Directory.TenantsFile); err != nil {
+				fmt.Fprintf(c.ErrOrStderr(), "a start after a crash or reboot can hold this change back: %v (warning)\n", err)
+			}
 		})
 		if err == nil {
 			err = requireSameFiles(file, t)

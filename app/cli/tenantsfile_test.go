@@ -327,7 +327,7 @@ func TestRemoveTakesTextID(t *testing.T) {
 	}
 }
 
-// TestEditAfterCrash: the next start applies what only commands have changed. If it will hold the file back, a command must not report success.
+// TestEditAfterCrash: the next start keeps what commands have changed. If it will hold the file back, a command must not report success.
 func TestEditAfterCrash(t *testing.T) {
 	file := writeConf(t, strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1)+"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
 	const saved = "a,1\nb,2\nc,3\nd,4,true,gold\n"
@@ -354,21 +354,35 @@ func TestEditAfterCrash(t *testing.T) {
 	run(0, "set", "b", "--active=false")
 	run(0, "remove", "c")
 	run(0, "add", "c")
-	os.WriteFile(tenants, []byte("a,1,false\nb,2,false\nd,4\n"), 0o600)
-	run(1, "add", "e")
-
-	os.WriteFile(tenants, []byte("a,1\nb,2\nc,3\nd,4"), 0o600) // "d" has lost its plan
-	run(1, "add", "e")
-	if text, _ := os.ReadFile(tenants); strings.Contains(string(text), "\ne,") {
-		t.Errorf("the command has hidden that the file is cut: %q", text)
-	}
-
-	os.WriteFile(tenants, []byte(saved), 0o600)
 	link := filepath.Join(t.TempDir(), "link")
 	os.Symlink(filepath.Dir(file), link)
 	given = filepath.Join(link, filepath.Base(file))
 	run(0, "set", "c", "--active=false")
-	run(0, "set", "d", "--active=false")
+	run(0, "add", "e", "--plan", "gold")
+
+	edited, _ := os.ReadFile(tenants)
+	os.WriteFile(tenants, append(edited, "# a comment\n"...), 0o600)
+	if _, held, err := daemon.LoadConfigOrSaved(file); held != nil || err != nil {
+		t.Errorf("after a comment, the start says %v, %v", held, err)
+	}
+	cut := strings.TrimSuffix(strings.TrimSpace(string(edited)), "ld")
+	os.WriteFile(tenants, []byte(cut), 0o600)
+	run(1, "add", "f")
+	if text, _ := os.ReadFile(tenants); string(text) != cut {
+		t.Errorf("the command has hidden that the file is cut: %q", text)
+	}
+	os.WriteFile(tenants, []byte("d,4\n"), 0o600)
+	run(1, "add", "f")
+
+	kept, _, _ := daemon.LoadConfigOrSaved(file)
+	if text, _ := os.ReadFile(kept.TenantsSource()); string(text) != string(edited) {
+		t.Errorf("the start falls back to %q, not to %q", text, edited)
+	}
+	os.WriteFile(tenants, []byte(saved), 0o600)
+	cfg.SaveCopy() // as a process that an operator has told to use this file
+	if kept, _ = config.LoadSaved(cfg.StateDir, file); strings.Contains(kept.TenantsSource(), "edited-") {
+		t.Errorf("%s still counts", kept.TenantsSource())
+	}
 }
 
 func TestAddToEmptyFile(t *testing.T) {

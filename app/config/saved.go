@@ -25,6 +25,41 @@ func savedTenants(stateDir, file string) string {
 	return filepath.Join(stateDir, "last-tenants"+filepath.Ext(file))
 }
 
+// editedPrefix begins the name of the copy that a command makes of a tenants file while Jetway is down.
+const editedPrefix = "edited-"
+
+// editedTenants returns the name of that copy. It has the hash of savedTenants, and so counts only until a process replaces that.
+func editedTenants(stateDir, file string) string {
+	return filepath.Join(stateDir, fmt.Sprintf("%s%.16s%s", editedPrefix, fingerprintFile(savedTenants(stateDir, file)).hash, filepath.Ext(file)))
+}
+
+// newestTenants returns the copy of a tenants file to which a start falls back.
+func newestTenants(stateDir, file string) string {
+	edited := editedTenants(stateDir, file)
+	if _, err := os.Stat(edited); err != nil {
+		return savedTenants(stateDir, file)
+	}
+	return edited
+}
+
+// SaveEditedTenants makes the tenants file, as ReadTenantList has read it, that of LoadSaved. SavedTenants stays what the last process has served.
+func (c *Config) SaveEditedTenants() error {
+	text := c.tenantsText.Load()
+	if text == nil { // it has no folder for state
+		return nil
+	}
+	return files.ReplaceText(editedTenants(c.StateDir, c.Tenants.Directory.TenantsFile), 0o600, time.Time{}, *text)
+}
+
+func (c *Config) removeEditedTenants() {
+	entries, _ := os.ReadDir(c.StateDir) // the next save tries again
+	for _, e := range entries {
+		if path := filepath.Join(c.StateDir, e.Name()); strings.HasPrefix(e.Name(), editedPrefix) && path != c.tenantsFile {
+			os.Remove(path)
+		}
+	}
+}
+
 // SaveCopy copies the configuration file and the tenants file, as they were when they
 // were loaded, to the folder for state. It does not copy certificates and keys.
 func (c *Config) SaveCopy() error {
@@ -32,6 +67,7 @@ func (c *Config) SaveCopy() error {
 	if err := errors.Join(c.saveVariables(), c.saveTenants()); err != nil {
 		return err
 	}
+	c.removeEditedTenants()
 	if _, err := os.Stat(saved); err != nil && !c.hasTenantsCopy() { // since RemoveSaved, that copy can be of any age
 		return fmt.Errorf("cannot copy %q: %w", c.Tenants.Directory.TenantsFile, errOriginalChanged)
 	}
@@ -140,9 +176,6 @@ func (c *Config) TenantsFileHash() string {
 
 // TenantsSource returns the file that has the tenants of c: the one that it names, or a copy or draft.
 func (c *Config) TenantsSource() string { return c.tenantsFile }
-
-// FileHash returns what TenantsFileHash would for the file at path; empty: it cannot be read.
-func FileHash(path string) string { return fingerprintFile(path).hash }
 
 // IsSaved reports whether the copy in the folder for state has the text of this configuration.
 func (c *Config) IsSaved() bool {

@@ -45,12 +45,10 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, inUse *tenantDirector
 				if !isLoaded {
 					edited = now[name]
 				}
-				isRemoval := len(e.Removed) == len(e.Tenants)
-				if isRemoval && !inUse.has(name) {
+				if len(e.Removed) == len(e.Tenants) && !inUse.has(name) {
 					edited = tenant.Entry{}
 				}
-				isUnknown := !isLoaded && !isRemoval && s.notInUse != nil && edited == tenant.Entry{} // the damaged file no longer shows it
-				return (isLast && (edited != then[name] || isUnknown) || isBack) && !isNoted
+				return (isLast && edited != then[name] || isBack) && !isNoted
 			})
 		}
 	}
@@ -111,7 +109,7 @@ func readEditedTenants(cfg *config.Config) (edited editedTenants) {
 	path := cfg.Tenants.Directory.TenantsFile
 	edited.edits, _ = order.ReadEdits(path)
 	if source := cfg.TenantsSource(); source != path && config.CheckRegular(source) == nil {
-		path, edited.edits = source, edited.edits.Until(cfg.TenantsFileHash()) // the start after a crash has kept its copy
+		path = source // the start after a crash has kept its copy
 	}
 	changes := slices.DeleteFunc(edited.edits.List(), func(e order.Edit) bool { return len(e.Removed) == len(e.Tenants) })
 	if len(changes) == 0 {

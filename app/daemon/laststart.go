@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"jetway/app/config"
-	"jetway/app/order"
 	"jetway/internal/files"
 	"jetway/tenant"
 )
@@ -101,8 +100,8 @@ func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 	return cfg, problem, err
 }
 
-// IsDown reports whether a Jetway has used a file, and none runs now.
-func IsDown(file string) bool {
+// isDown reports whether a Jetway has used a file, and none runs now.
+func isDown(file string) bool {
 	if config.CheckRegular(file) != nil {
 		return false
 	}
@@ -110,9 +109,30 @@ func IsDown(file string) bool {
 	return usesFile(dir, file) && !isLocked(dir)
 }
 
+// AcceptTenantsFile is for a command that has changed the tenants file. If Jetway is down, and would have reloaded that file by
+// itself, a start after a crash or reboot compares with it and falls back to it. So many commands do not add up to a large change.
+func AcceptTenantsFile(file, tenantsFile string) error {
+	if !isDown(file) {
+		return nil
+	}
+	dir := config.StateDir(file)
+	last, err := config.LoadSaved(dir, file)
+	next, nextErr := config.LoadSaved(dir, file)
+	if err != nil || nextErr != nil || last.Tenants.Directory.TenantsFile != tenantsFile {
+		return nil // no start uses this copy for that file
+	}
+	if next.UseTenantsFile(tenantsFile); compareSaved(last, next) != nil {
+		return nil // CheckNextStart says this
+	}
+	if _, err := next.ReadTenantList(new(tenant.PlanNumbers)); err != nil {
+		return nil
+	}
+	return next.SaveEditedTenants()
+}
+
 // CheckNextStart returns why the next start would keep the saved files, if no Jetway runs and the last one was not stopped.
 func CheckNextStart(file string) error {
-	if !IsDown(file) || wasStopped(config.StateDir(file), file, systemdContainer) {
+	if !isDown(file) || wasStopped(config.StateDir(file), file, systemdContainer) {
 		return nil
 	}
 	_, problem, _ := LoadConfigOrSaved(file) // a start reports its own failure
@@ -236,13 +256,6 @@ func compareSaved(last, next *config.Config) error {
 			return err
 		}
 		sides[i] = directoryOfFile(c, list)
-	}
-	path := next.Tenants.Directory.TenantsFile
-	edits, _ := order.ReadEdits(path)                               // without them, any change can be an accident
-	if edits.Lead(last.TenantsFileHash(), next.TenantsFileHash()) { // it would have applied them one by one
-		if edited, err := last.ReadOtherList(path); err == nil {
-			sides[0] = directoryOfFile(last, edited)
-		}
 	}
 	if err := checkShrink(sides[0], sides[1]); err != nil || last.ApplyLargeChanges {
 		return err

@@ -217,7 +217,7 @@ func (k *orderKeeper) restore(dir string) {
 	f.Import(k.Store.NodeOfFolder() == "" && len(k.Store.Problems()) == 0, cfg.Standby != nil)
 	if disk != nil && k.Store.NoticeRestore(&k.folder) {
 		err := lb.usage.RemoveBilledJournals()
-		lb.log.Warn().Err(err).Msg("the folder for state is a copy, or the machine has failed; new IDs of tenants leave a gap, and bills can lack the last usage")
+		lb.log.Warn().Err(err).Str("except", "the IDs of a tenants file, which can be given out again").Msg("the folder for state is a copy, or the machine has failed; new IDs of tenants leave a gap, and bills can lack the last usage")
 	}
 	k.review(cfg, true)
 	if dir != "" && lb.before == nil && len(readRecord(dir)) > 0 {
