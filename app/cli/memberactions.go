@@ -152,7 +152,8 @@ func ejectCommand() *cobra.Command {
 		Long: `Stops using members for a limited time. They get no requests, and their sessions
 move to other members. To keep the sessions, use "jetway drain" instead.
 
-Peers follow for at most 10 seconds. So run the command on each load balancer.
+Peers follow only until their own check of it passes, and for at most 10
+seconds. So run the command on each load balancer.
 A restart ends it, and so can a change of the addresses of a host name.`,
 		Example: "  jetway eject w1 --for 10m",
 		Args:    requireMembers,

@@ -25,9 +25,9 @@ new names keep their API keys, so check that their IDs are the same. Jetway can
 miss another ID: it compares with the last file that it has loaded in each format
 and with the highest 1,000 IDs, and accepts any that the name has there.
 
-For tenants without IDs, write the header "name" first. They lose their sessions
-when the store gives them an ID, and their earlier usage gets that only after
-their next request.
+For tenants without IDs, write the header "name" first. In a tenants file they
+stay without one, and members get none. They lose their sessions when the store
+gives them an ID, and their earlier usage gets that only after their next request.
 
 The store also takes the columns that "jetway tenants export" writes, and the keys
 of api-keys.csv in the same folder, unless that belongs to other tenants.

@@ -50,7 +50,7 @@ const (
 type Config struct {
 	// UDP and TCP
 	Bind string `key:"bind,required,restart" is:"IP:port"`
-	// the address that other nodes connect to; empty: bind, or for 0.0.0.0 a private address of this machine, which can be the virtual one
+	// the address that other nodes connect to; empty: bind, or for 0.0.0.0 a private address of this machine, which can be the virtual one; `[::]` needs it
 	Advertise string `key:"advertise,restart" is:"IP:port"`
 	// at least two addresses of load balancers or members; the own one may be among them. Plain Serf agents do not join again after all load balancers
 	// have left, so one with a new `state_dir` needs the address of one of them. `jetway member` can take 20 s to find it
