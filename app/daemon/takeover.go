@@ -66,6 +66,15 @@ func connectPredecessor(guard *guardLink) (p *predecessor, files int, err error)
 	return p, first + n, err
 }
 
+// hasEnded is for the time after the inheritance, in which the other process sends nothing but that message's line end.
+func (p *predecessor) hasEnded() bool {
+	if p.isSilent() {
+		return false
+	}
+	_, err := p.Read(make([]byte, 1))
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
+}
+
 // fail reports why this process cannot take over.
 func (p *predecessor) fail(err error) {
 	if p != nil && err != nil && !p.answered {
@@ -296,6 +305,9 @@ func (lb *loadBalancer) takeOver(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-time.After(membersPoll):
+		}
+		if p.hasEnded() { // this one would hold the sockets for ever
+			return errors.New("the process that this one replaces has ended before it could hand over")
 		}
 	}
 	err := p.out.Encode(successor{Protocol: upgradeProtocol, Version: admin.ThisBuild().Version, PID: os.Getpid(), GossipNode: lb.gossipNode(), AdminSocket: lb.admin.SocketPath(), KnowsOrders: true, HasStore: true})

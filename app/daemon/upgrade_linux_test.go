@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"net"
 	"os"
 	"testing"
 
@@ -13,4 +14,20 @@ func TestProgramPathWithoutProc(t *testing.T) {
 	if got := ProgramPath(); got != want {
 		t.Errorf("%q is at %q, want %q", os.Args[0], got, want)
 	}
+}
+
+func TestNewProcessNoticesEndOfOld(t *testing.T) {
+	old, theirs, err := newConnection()
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn, _ := net.FileConn(theirs)
+	theirs.Close()
+	defer conn.Close()
+	p := &predecessor{processLink: newProcessLink(conn)}
+	if old.Write([]byte("\n")); p.hasEnded() || p.hasEnded() {
+		t.Error("the line end of the inheritance counts as the end")
+	}
+	old.Close()
+	harness.Eventually(t, "the end is noticed", p.hasEnded)
 }
