@@ -178,7 +178,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		}, func() {
 			written = time.Now()
 			noteEdit(c, t.Directory.TenantsFile, args, edited)
-			if err := daemon.AcceptTenantsFile(file, t.Directory.TenantsFile); err != nil {
+			if err := daemon.AcceptTenantsFile(file); err != nil {
 				fmt.Fprintf(c.ErrOrStderr(), "a start after a crash or reboot can hold this change back: %v (warning)\n", err)
 			}
 		})

@@ -374,7 +374,14 @@ func TestEditAfterCrash(t *testing.T) {
 	os.WriteFile(tenants, []byte("d,4\n"), 0o600)
 	run(1, "add", "f")
 
+	conf, _ := os.ReadFile(file)
+	os.WriteFile(tenants, edited, 0o600)
+	os.WriteFile(file, bytes.Replace(conf, []byte("tenants: {"), []byte("tenants: {plans: {locked: {allow_from: [10.0.0.0/8]}}, "), 1), 0o600)
+	run(0, "add", "g", "--plan", "locked")
+	os.WriteFile(file, append(conf, "broken: ["...), 0o600)
+
 	kept, _, _ := daemon.LoadConfigOrSaved(file)
+	os.WriteFile(file, conf, 0o600)
 	if text, _ := os.ReadFile(kept.TenantsSource()); string(text) != string(edited) {
 		t.Errorf("the start falls back to %q, not to %q", text, edited)
 	}

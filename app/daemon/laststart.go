@@ -111,18 +111,16 @@ func isDown(file string) bool {
 
 // AcceptTenantsFile is for a command that has changed the tenants file. If Jetway is down, and would have reloaded that file by
 // itself, a start after a crash or reboot compares with it and falls back to it. So many commands do not add up to a large change.
-func AcceptTenantsFile(file, tenantsFile string) error {
+func AcceptTenantsFile(file string) error {
 	if !isDown(file) {
 		return nil
 	}
-	dir := config.StateDir(file)
-	last, err := config.LoadSaved(dir, file)
-	next, nextErr := config.LoadSaved(dir, file)
-	if err != nil || nextErr != nil || last.Tenants.Directory.TenantsFile != tenantsFile {
-		return nil // no start uses this copy for that file
+	next, err := config.Load(file)
+	if err != nil || !next.IsSaved() { // the tenants can rely on a plan or domain that the saved configuration lacks
+		return nil
 	}
-	if next.UseTenantsFile(tenantsFile); compareSaved(last, next) != nil {
-		return nil // CheckNextStart says this
+	if last, err := config.LoadSaved(next.StateDir, file); err != nil || compareSaved(last, next) != nil {
+		return nil // CheckNextStart says what follows
 	}
 	if _, err := next.ReadTenantList(new(tenant.PlanNumbers)); err != nil {
 		return nil
