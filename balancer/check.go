@@ -171,10 +171,10 @@ func (u *Upstream) responds() bool {
 
 // Responding reports whether the member has responded to a request since
 // StartResponseWatch and has no problem. A check of type tcp would then show
-// nothing new.
-func (c *Check) Responding() bool {
+// nothing new. A member that stops can still send 503 on its open connections.
+func (c *Check) Responding(now int64) bool {
 	u := c.upstream
-	return u.failureRecord.Load()&^avoidedByClients == 0 && u.flags.Load()&(ejectedFlags|notCheckedFlags|checkNoResponseFlags|checkFailedFlags) == 0
+	return u.recentFailures.at(now, recentFailureDecay) < 0.5 && u.failureRecord.Load()&^avoidedByClients == 0 && u.flags.Load()&(ejectedFlags|notCheckedFlags|checkNoResponseFlags|checkFailedFlags) == 0
 }
 
 // MustSendRequest reports whether a TCP check must also send a request and wait

@@ -177,7 +177,7 @@ func (p *Prober) startDue(ctx context.Context) time.Duration {
 			continue
 		}
 		target := j.check.Target()
-		if target.Health.Type == balancer.CheckTCP && target.Separate == nil && j.check.Responding() {
+		if target.Health.Type == balancer.CheckTCP && target.Separate == nil && j.check.Responding(now.UnixNano()) {
 			p.skipped.Add(1)
 			p.schedule(j, j.check.RecordResult(now.UnixNano(), balancer.CheckResult{Detail: "responds to requests"}), now)
 			heap.Fix(&p.queue, 0)

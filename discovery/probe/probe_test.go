@@ -562,3 +562,18 @@ func TestCheckWithIPv6Host(t *testing.T) {
 	s.SetMembers([]balancer.Member{at(t, server.URL)})
 	s.await(t, balancer.StateUp, "status 200")
 }
+
+// TestStoppingMemberIsChecked: it has closed its port, and sends 503 on its open connections.
+func TestStoppingMemberIsChecked(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, standard(balancer.CheckTCP), nil)
+	server := httptest.NewServer(http.NotFoundHandler())
+	s.SetMembers([]balancer.Member{at(t, server.URL)})
+	s.await(t, balancer.StateUp, "")
+	d, e := s.route(t), s.Table().Upstreams()[0].Endpoints()[0]
+	server.Close()
+	harness.Eventually(t, "a check is refused", func() bool {
+		d.View.RecordResponseHeaders(e, 503, 1000, time.Now().UnixNano())
+		return s.status().State != balancer.StateUp
+	})
+}
