@@ -31,7 +31,7 @@ type Affinity struct {
 	// do not send unknown session cookies to members; mode learn. It does not keep tenants apart: `;jsessionid=` stays, and so does an unknown cookie beside a known one.
 	// Without it, an unknown session goes by a hash and is not learned, so it moves when members change
 	StripUnknownSessions bool `key:"strip_unknown"`
-	// what identifies a client in mode source; a header must be in its first request too, which `Mcp-Session-Id` is not
+	// what identifies a client in mode source; a header must be in its first request too, which `Mcp-Session-Id` is not; for `X-Request-ID`, and headers that only `trusted_proxies` may send, the address counts
 	SourceHeader string `key:"source" is:"address or header:NAME" default:"address"` // the name of the header; empty: the address
 	// the cookie of mode cookie
 	Cookie StickyCookie `key:"cookie"`

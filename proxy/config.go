@@ -147,7 +147,7 @@ type Timeouts struct {
 	// without progress of a response body; a client must read about 200 KiB in this time, or it counts as gone. A requested key update of TLS 1.3
 	// breaks a connection to which Jetway has written nothing for this long, or for a minute at a member
 	ResponseIdle time.Duration `key:"response_idle" default:"5m"`
-	// for the whole request, but not for a WebSocket
+	// for the whole request, but not for a WebSocket; the access log shows its end like a timeout of the member
 	Total time.Duration `key:"total"`
 	// upgraded connection (WebSocket) or gRPC call without data, or of which one side reads nothing; data in the kernel's buffers counts
 	// as sent; once a WebSocket client has ended its stream, at most twice `header`. The access log does not say why a WebSocket has ended; if a

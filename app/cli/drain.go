@@ -32,7 +32,7 @@ all members in a zone, also those that join later.`,
 		verb = "undrain"
 		c.Use, c.Short = "undrain MEMBER...", "Use drained members again"
 		c.Long = `Uses drained members again. A member that announces itself as draining stays
-drained.`
+drained, as does one whose zone is drained.`
 		c.Example = "  jetway undrain w1"
 	}
 	zone := c.Flags().String("zone", "", "all members in this `zone`")
