@@ -111,16 +111,23 @@ func isDown(file string) bool {
 
 // AcceptTenantsFile is for a command that has changed the tenants file. If Jetway is down, and would have reloaded that file by
 // itself, a start after a crash or reboot compares with it and falls back to it. So many commands do not add up to a large change.
+// It returns why a reboot would hold the file back.
 func AcceptTenantsFile(file string) error {
 	if !isDown(file) {
 		return nil
 	}
 	next, err := config.Load(file)
-	if err != nil || !next.IsSaved() { // the tenants can rely on a plan or domain that the saved configuration lacks
-		return nil
+	if err != nil {
+		return nil // the start says this
 	}
-	if last, err := config.LoadSaved(next.StateDir, file); err != nil || compareSaved(last, next) != nil {
-		return nil // CheckNextStart says what follows
+	last, err := config.LoadSaved(next.StateDir, file)
+	if err != nil {
+		return nil // then it cannot hold anything back
+	}
+	if problem := compareSaved(last, next); problem != nil && wasStopped(next.StateDir, file, systemdContainer) {
+		return problem // after a crash, CheckNextStart says it
+	} else if problem != nil || !next.IsSaved() { // the tenants can rely on a plan or domain that the saved configuration lacks
+		return nil
 	}
 	if _, err := next.ReadTenantList(new(tenant.PlanNumbers)); err != nil {
 		return nil
