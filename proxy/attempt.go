@@ -280,6 +280,8 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		if f := a.upload.start(mc); f != noFault {
 			return f, sent
 		}
+	} else if err == nil && r.waitsWithoutBody() {
+		a.sendContinue()
 	}
 	if !isFinal {
 		if f := a.readFinalHead(); f != noFault {

@@ -19,6 +19,11 @@ func (r *request) clientWaits() bool {
 	return r.head.Expectations > own && !r.body.Done && r.body.Received == 0 && r.conn.in.Len() == 0
 }
 
+// waitsWithoutBody reports whether the client has asked although its body is empty. Without a 100, botocore misreads its next response.
+func (r *request) waitsWithoutBody() bool {
+	return r.head.ExpectsContinue && r.body.Done && r.body.Received == 0 && !r.isPassedOn()
+}
+
 // appendExpect appends the header for the member if the client waits.
 func (r *request) appendExpect(b []byte) []byte {
 	if r.asksMember = r.clientWaits(); r.asksMember {

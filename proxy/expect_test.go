@@ -48,3 +48,20 @@ func TestExpect(t *testing.T) {
 		}
 	}
 }
+
+func TestExpectWithEmptyBody(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, nil, startMember(t, func(c net.Conn) {
+		if _, err := http.ReadRequest(bufio.NewReader(c)); err == nil {
+			io.WriteString(c, "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
+		}
+	}))
+	c := dial(t, p.address)
+	io.WriteString(c, "PUT / HTTP/1.1\r\nHost: a.test\r\nExpect: 100-continue\r\nContent-Length: 0\r\n\r\n")
+	in := bufio.NewReader(c)
+	for _, want := range []int{100, 204} {
+		if r, err := http.ReadResponse(in, nil); err != nil || r.StatusCode != want {
+			t.Fatalf("got %v, %v, want %d", r, err, want)
+		}
+	}
+}
