@@ -179,7 +179,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			written = time.Now()
 			noteEdit(c, t.Directory.TenantsFile, args, edited)
 			if err := daemon.AcceptTenantsFile(file); err != nil {
-				fmt.Fprintf(c.ErrOrStderr(), "start Jetway before the next reboot, or this change waits for jetway reload: %s (warning)\n", printable(err.Error()))
+				fmt.Fprintf(c.ErrOrStderr(), "%s (warning)\n", printable(err.Error()))
 			}
 		})
 		if err == nil {

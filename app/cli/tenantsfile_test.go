@@ -341,9 +341,10 @@ func TestEditAfterCrash(t *testing.T) {
 	if err := errors.Join(err, os.MkdirAll(cfg.StateDir, 0o700), cfg.SaveCopy(), os.WriteFile(filepath.Join(cfg.StateDir, "last-start"), []byte(file+"\nruns\n"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
+	var said bytes.Buffer
 	run := func(want int, args ...string) {
 		t.Helper()
-		var said bytes.Buffer
+		said.Reset()
 		code := execute(append([]string{"tenants", "-c", given}, args...), io.Discard, &said)
 		_, held, err := daemon.LoadConfigOrSaved(file)
 		if code != want || err != nil || (held != nil) != (want == 1) || strings.Contains(said.String(), "the next start keeps the saved") != (want == 1) {
@@ -377,7 +378,9 @@ func TestEditAfterCrash(t *testing.T) {
 	conf, _ := os.ReadFile(file)
 	os.WriteFile(tenants, edited, 0o600)
 	os.WriteFile(file, bytes.Replace(conf, []byte("tenants: {"), []byte("tenants: {plans: {locked: {allow_from: [10.0.0.0/8]}}, "), 1), 0o600)
-	run(0, "add", "g", "--plan", "locked")
+	if run(0, "add", "g", "--plan", "locked"); !strings.Contains(said.String(), "start Jetway before further changes") {
+		t.Errorf("with another configuration, the command says %q", &said)
+	}
 	os.WriteFile(file, append(conf, "broken: ["...), 0o600)
 
 	kept, _, _ := daemon.LoadConfigOrSaved(file)

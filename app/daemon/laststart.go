@@ -111,7 +111,7 @@ func isDown(file string) bool {
 
 // AcceptTenantsFile is for a command that has changed the tenants file. If Jetway is down, and would have reloaded that file by
 // itself, a start after a crash or reboot compares with it and falls back to it. So many commands do not add up to a large change.
-// It returns why a reboot would hold the file back.
+// It returns a warning.
 func AcceptTenantsFile(file string) error {
 	if !isDown(file) {
 		return nil
@@ -124,10 +124,16 @@ func AcceptTenantsFile(file string) error {
 	if err != nil {
 		return nil // then it cannot hold anything back
 	}
-	if problem := compareSaved(last, next); problem != nil && wasStopped(next.StateDir, file, systemdContainer) {
-		return problem // after a crash, CheckNextStart says it
-	} else if problem != nil || !next.IsSaved() { // the tenants can rely on a plan or domain that the saved configuration lacks
+	switch problem, isStopped := compareSaved(last, next), wasStopped(next.StateDir, file, systemdContainer); {
+	case problem != nil && isStopped:
+		return fmt.Errorf("start Jetway before the next reboot, or this change waits for jetway reload: %w", problem)
+	case problem != nil: // CheckNextStart says it
 		return nil
+	case next.IsSaved():
+	case isStopped:
+		return nil
+	default: // the tenants can rely on a plan or domain that the saved configuration lacks
+		return errors.New("start Jetway before further changes; its configuration has changed since a crash or reboot, so a large or invalid one would hold this one back too")
 	}
 	if _, err := next.ReadTenantList(new(tenant.PlanNumbers)); err != nil {
 		return nil
