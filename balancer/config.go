@@ -74,7 +74,7 @@ type ClusterConfig struct {
 	// Services that share a domain share its health, so a wrong CA in one ejects members for all
 	MemberTLS MemberTLS `key:"member_tls"`
 	// false: each request gets a new connection to its member, so that no POST is lost when a member closes idle ones, as in its reload; only for http/1.1.
-	// Drain gunicorn and uvicorn before you stop them, because they lose the connections that arrive meanwhile.
+	// Apache does not tell Jetway when it closes them. Drain Puma, gunicorn and uvicorn before you stop them, because they lose the connections that arrive meanwhile.
 	// Set it too if members respond without reading a request's body, and then take that for the next request, as Python's http.server does. After
 	// a GET, HEAD, DELETE, OPTIONS or TRACE with a body, Jetway asks the member to close, unless it has asked for NTLM or Negotiate before; so the first such login can fail,
 	// and a member that does not read the body can cut its own response. A 408 on a kept connection reaches the client. If a host name has one IPv4 address that fails,
