@@ -171,7 +171,14 @@ func (r *request) clientUsesHTTPS() bool {
 // isLast reports whether the client connection closes after this request.
 func (r *request) isLast() bool {
 	limit := r.config.Limits.RequestsPerConnection
-	return !r.head.KeepAlive() || limit > 0 && r.conn.requestCount+1 >= limit || r.conn.closesAfterResponse()
+	return !r.head.KeepAlive() || limit > 0 && r.conn.requestCount+1 >= limit || r.conn.closesAfterResponse() || r.mayBePiped()
+}
+
+// mayBePiped reports whether a trusted proxy may now pass on its client's bytes unread. Varnish does so after a request
+// for an upgrade, whatever the response is. That client's next request would count as the proxy's.
+func (r *request) mayBePiped() bool {
+	rules := &r.conn.headerRules
+	return r.head.HasUpgrade && rules.Trusted && !rules.FromSite && r.conn.carrier == nil
 }
 
 // waitUntil returns the end of a wait that starts now; wait 0 means no limit.

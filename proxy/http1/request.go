@@ -41,6 +41,7 @@ type Request struct {
 	Host            []byte // lower case, no port, no trailing dot; empty: HTTP/1.0 without Host
 	NoHost          bool   // there is no Host header, so the member gets RawHost as one
 	Upgrade         string // the protocol to which the connection changes if the member agrees, see SelectUpgrade; empty: none
+	HasUpgrade      bool   // there is an Upgrade header, whether or not it counts
 	Trailers        bool   // the client accepts trailers
 	ExpectsContinue bool   // the client waits for 100 (Continue) before it sends the body
 	Expectations    int    // how often it says so
@@ -199,6 +200,9 @@ func (r *Request) checkFields() Error {
 	hosts, websocket := 0, false
 	for i := range r.Fields {
 		f := &r.Fields[i]
+		if f.kind == kindUpgrade {
+			r.HasUpgrade = true
+		}
 		if f.Drop || f.kind == kindOther {
 			continue
 		}
