@@ -395,6 +395,25 @@ func TestEditAfterCrash(t *testing.T) {
 	}
 }
 
+// TestEditAfterCrashWithoutVariable: only the service has it, so the command cannot tell what the start will do.
+func TestEditAfterCrashWithoutVariable(t *testing.T) {
+	t.Setenv("ONLY_OF_SERVICE", "t")
+	file := writeConf(t, strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1)+"tenants: {identify: [{query: \"${ONLY_OF_SERVICE}\"}], directory: {file: tenants.csv}}\n")
+	os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte("a,1\n"), 0o600)
+	cfg, err := config.Load(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(os.MkdirAll(cfg.StateDir, 0o700), cfg.SaveCopy(), os.WriteFile(filepath.Join(cfg.StateDir, "last-start"), []byte(file+"\nruns\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	os.Unsetenv("ONLY_OF_SERVICE")
+	var said bytes.Buffer
+	if execute([]string{"tenants", "set", "a", "--active=false", "-c", file}, io.Discard, &said); !strings.Contains(said.String(), "run jetway reload after the next start") {
+		t.Errorf("the command says %q", &said)
+	}
+}
+
 func TestAddToEmptyFile(t *testing.T) {
 	file := writeConf(t, goodConf+"tenants: {identify: [{query: t}], directory: {file: tenants.csv, state_column: state}}\n")
 	tenants := filepath.Join(filepath.Dir(file), "tenants.csv")

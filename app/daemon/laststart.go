@@ -118,7 +118,7 @@ func AcceptTenantsFile(file string) error {
 	}
 	next, err := config.Load(file)
 	if err != nil {
-		return nil // the start says this
+		return cannotTell(file, err)
 	}
 	last, err := config.LoadSaved(next.StateDir, file)
 	if err != nil {
@@ -139,6 +139,15 @@ func AcceptTenantsFile(file string) error {
 		return nil
 	}
 	return next.SaveEditedTenants()
+}
+
+// cannotTell is the warning of a command that cannot load the configuration, as without a variable that only the service has.
+func cannotTell(file string, why error) error {
+	dir := config.StateDir(file)
+	if _, err := config.LoadSaved(dir, file); err == nil || wasStopped(dir, file, systemdContainer) {
+		return nil // CheckNextStart or the start says it
+	}
+	return fmt.Errorf("run jetway reload after the next start, which follows a crash or reboot and can hold this change back, because this command cannot load the configuration: %w", why)
 }
 
 // CheckNextStart returns why the next start would keep the saved files, if no Jetway runs and the last one was not stopped.
