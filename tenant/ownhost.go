@@ -65,7 +65,7 @@ func appendOwnHosts(list []OwnHost, tenant, hosts string) ([]OwnHost, error) {
 		}
 		isPlain := !strings.ContainsAny(h.Path, "%\\?#;\"<>") && !strings.Contains(h.Path, "//") && !strings.ContainsFunc(h.Path, func(c rune) bool { return c <= ' ' || c >= 0x7f })
 		if !ValidName(h.Host) || !strings.Contains(h.Host, ".") || !ValidName(h.Target) || !isPlain || PathAmbiguity([]byte(h.Path)) != "" {
-			return nil, problem.New(text.Quote(part)+" is not the host of a tenant", "HOST=TARGET/PATH, such as shop.acme.com=as.example.com/t/acme.com/shop; the path is optional")
+			return nil, problem.New(text.Quote(part)+" is not the host of a tenant", "HOST=TARGET/PATH, such as shop.acme.com=as.example.com/t/acme.com/shop; the path is optional; names in their xn-- form, without port or *")
 		}
 		list = append(list, h)
 	}

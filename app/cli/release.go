@@ -53,7 +53,9 @@ start.`,
 No tenant goes back.`, "  jetway release advance shop\n  jetway release advance shop --percent 25", addedTenantsFlags),
 		releaseOrder("abort", "Take a release back", "Takes all tenants back to the old domain at once, also their sessions.\nOpen WebSockets and streams stay until you stop their members.", "  jetway release abort shop", func(*pflag.FlagSet) {}),
 		releaseOrder("finish", "Give the new domain all tenants of the old one", `Gives the new domain all tenants of the old one. Afterwards, move its members
-to the old domain in the configuration, and remove the new domain.`, "  jetway release finish shop", func(*pflag.FlagSet) {}),
+to the old domain in the configuration, and remove the new domain. With gossip,
+first run new members in both domains and stop the old version: the new domain
+gets the requests until a reload removes it.`, "  jetway release finish shop", func(*pflag.FlagSet) {}),
 		releaseStatus())
 	c.Long = `Takes the tenants of a service from one domain to another one, which has a new
 version. A tenant never sees both versions in turn, unless it has a session at

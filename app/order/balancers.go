@@ -71,7 +71,7 @@ func balancers() Kind {
 need it. Use this only if it serves no clients. If it returns, it joins again.
 Also remove its address from standby.peers and sites. Otherwise messages name it
 for that address, also if a new one there cannot be reached directly. If you have
-rebuilt one with an empty folder at another address, bills fail until you forget it.
+rebuilt one with an empty folder, bills fail until you forget it.
 
 Bills then lack the usage that only its state folder has. If it can still run,
 remove its address everywhere, run "jetway upgrade" there, and stop it: it then

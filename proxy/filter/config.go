@@ -37,7 +37,7 @@ type Config struct {
 	BasicAuth *BasicAuth `key:"basic_auth" short:"file"`
 	// [a service](logins.md#forward-auth) decides about each request; a single value is the `url`
 	ForwardAuth *ForwardAuth `key:"forward_auth" short:"url"`
-	// `true` [stores responses](cache.md) that members allow a shared cache to store; a single value stands for ttl
+	// `true` [stores responses](cache.md) that members allow a shared cache to store, unless `response_headers` forbids it; a cache in a member, such as Varnish, needs `Vary: X-Tenant-Name` from the application if the URL names no tenant; a single value stands for ttl
 	Cache *Cache `key:"cache" short:"ttl"`
 	// `true` compresses the responses of members, see [compression](routing.md#compression). An ETag without quotes is dropped. With this, `cors` or a credential in a header such as `X-Api-Key`,
 	// members must repeat their `Vary` in a 304, because Jetway adds its own. Jetway marks ETags, and removes the mark from `If-Match` only where the same
