@@ -303,12 +303,16 @@ func (k *Keeper) avoidOldJournalsLocked() {
 func (k *Keeper) restoredIn(q *Query) (notes []string) {
 	for _, r := range k.Store.Restores() {
 		if r.At.After(q.From) && (q.To.IsZero() || r.Since.Before(q.To) || k.hasLostCopies(r)) {
-			notes = append(notes, fmt.Sprintf("%s started at %s with a copy of its folder, or after its machine had failed; if that was a backup, this can lack usage that only its lost folder had, or count usage from Jetway 0.3.0 twice if it was unpacked over that folder",
-				nameOf(r.Node), r.At.UTC().Format(time.RFC3339)))
+			notes = append(notes, noteRestore(r))
 		}
 	}
 	slices.Sort(notes)
 	return notes
+}
+
+func noteRestore(r store.Restore) string {
+	return fmt.Sprintf("%s started at %s with a copy of its folder, or after its machine had failed; if that was a backup, this can lack usage that only its lost folder had, or count usage from Jetway 0.3.0 twice if it was unpacked over that folder",
+		nameOf(r.Node), r.At.UTC().Format(time.RFC3339))
 }
 
 // copies returns the nodes of whose usage this load balancer has a copy.

@@ -34,8 +34,8 @@ func ReadFolder(path string, q Query) (Result, error) {
 	if abs, _ := filepath.Abs(stateDir); strings.HasSuffix(abs, filepath.Join("/", Folder, leftFolder)) {
 		stateDir = filepath.Join(stateDir, "..", "..")
 	}
-	var h history
-	h, q.Who = historyIn(filepath.Join(stateDir, store.FolderName), q.Tenant)
+	h, who, restores := historyIn(filepath.Join(stateDir, store.FolderName), q.Tenant)
+	q.Who = who
 	read := func(q Query) (Result, error) {
 		p, err := f.answer(context.Background(), q, h, time.Now())
 		body, _ := json.Marshal(p) // never fails
@@ -53,6 +53,11 @@ func ReadFolder(path string, q Query) (Result, error) {
 		return r, err
 	}
 	r.Notes = append(r.Notes, noteCopies(path)...)
+	for _, restore := range restores {
+		if restore.At.After(q.From) && (q.To.IsZero() || restore.Since.Before(q.To)) {
+			r.Notes = append(r.Notes, noteRestore(restore))
+		}
+	}
 	return noteOtherNames(r, q, read, "the folder does not tell who has this name now")
 }
 
@@ -93,21 +98,22 @@ func (h history) explains(r Result, q Query, read func(Query) (Result, error)) b
 }
 
 // historyIn returns the deletions and renames that the folder of a store has, and the stored tenant with a name; zero: there is
-// none. The folder need not exist, and name can be nil.
-func historyIn(path string, name *string) (h history, who tenant.Who) {
+// none. The folder need not exist, and name can be nil. restores are those of this folder.
+func historyIn(path string, name *string) (h history, who tenant.Who, restores []store.Restore) {
 	s := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{} }, Log: zerolog.Nop()})
 	book := orders.NewBook(s)
 	tenants := stored.New(s, new(tenant.PlanNumbers))
 	s.Read(&store.Folder{Path: path, ReadOnly: true})
 	book.EndDeleted(func(string) tenant.ID { return 0 })
 	h = history{deletedAt: book.LastDeletedAt, nextLoss: book.NextLoss, signedUpAt: tenants.SignedUpAt}
+	restores = slices.DeleteFunc(s.Restores(), func(r store.Restore) bool { return folderID(r.Node) != folderID(s.NodeOfFolder()) })
 	if name == nil {
-		return h, who
+		return h, who, restores
 	}
 	// The store keeps its tenants, with their names of that day, when another directory takes its place.
 	if t := tenants.Named(*name); t.Exists() && !h.wasLostBy(*name, t.ID, t.NamedAt().UnixMilli()+1) {
 		book.UseStore(true)
 		who = tenant.Who{ID: t.ID, Since: book.LastDeletedAt(*name, t.ID)}
 	}
-	return h, who
+	return h, who, restores
 }

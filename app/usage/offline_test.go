@@ -190,3 +190,22 @@ func TestLastBillHasFormerNames(t *testing.T) {
 		f("sage", "map[sage:16]", 0)
 	})
 }
+
+func TestFolderWarnsOfItsRestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := beginWith(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, func(*Options) {})
+		go p.Store.Run(t.Context())
+		time.Sleep(10 * time.Second)
+		p.serve("a", 3)
+		for _, want := range []bool{false, true} {
+			time.Sleep(flushEvery)
+			p.Store.Save()
+			r, err := ReadFolder(filepath.Join(p.StateDir, Folder), Query{From: time.Unix(0, 0)})
+			if err != nil || strings.Contains(strings.Join(r.Notes, " "), "a copy of its folder") != want {
+				t.Errorf("the notes are %q, %v", r.Notes, err)
+			}
+			p.Store.NoteRestore(0)
+		}
+		p.stop()
+	})
+}
