@@ -71,6 +71,8 @@ func (s *Server) LeaveClients(ctx context.Context, beforeRequest func()) {
 	s.late.before = beforeRequest
 	s.leavesClients.Store(true)
 	s.DisableKeepAlives(true)
+	// Java and undici fail a request that is followed by a GOAWAY, although the member gets it. So send that now.
+	s.conns.closeIdleIf(func(c *clientConn) bool { return c.hadRequest.Load() && c.http2.Load() != nil })
 	drain := s.activeConfig.Load().Timeouts.Drain
 	by := time.Now().Add(drain)
 	s.drainBy.Store(&by)
