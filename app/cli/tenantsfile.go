@@ -197,7 +197,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			if c.Name() == "set" && (c.Flags().Changed("state") || c.Flags().Changed("active")) {
 				printObstacles(c, file, args[0])
 			}
-			if err := requireNextStart(file); err != nil {
+			if err := requireNextStart(c, file); err != nil {
 				return err
 			}
 			restricts := c.Name() == "set" && c.Flags().Changed("state") && c.Flag("state").Value.String() != tenant.Active.String()
@@ -225,7 +225,12 @@ func requireSameFiles(file string, edited *config.Tenants) error {
 }
 
 // requireNextStart returns why the start after a crash will not use a file that was just changed.
-func requireNextStart(file string) error {
+func requireNextStart(c *cobra.Command, file string) error {
+	if why := daemon.CheckStateAccess(file); why != nil {
+		if name, _ := whyNotReloading(c, file); name == "" {
+			fmt.Fprintf(c.ErrOrStderr(), "%s (warning)\n", printable(why.Error()))
+		}
+	}
 	if why := daemon.CheckNextStart(file); why != nil {
 		return fmt.Errorf("the file is changed, but the next start keeps the saved one, because it follows a crash or reboot and %s; correct this, or if it is meant, run jetway reload right after the start", printable(why.Error()))
 	}

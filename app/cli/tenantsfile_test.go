@@ -359,6 +359,8 @@ func TestEditAfterCrash(t *testing.T) {
 	os.Symlink(filepath.Dir(file), link)
 	given = filepath.Join(link, filepath.Base(file))
 	run(0, "set", "c", "--active=false")
+	given = filepath.Join(link, "other.conf")
+	os.Symlink(file, given)
 	run(0, "add", "e", "--plan", "gold")
 
 	edited, _ := os.ReadFile(tenants)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -141,6 +142,19 @@ func AcceptTenantsFile(file string) error {
 	return next.SaveEditedTenants()
 }
 
+// CheckStateAccess is the warning of a command that has reached no Jetway, if it cannot see whether one has crashed.
+func CheckStateAccess(file string) error {
+	if config.CheckRegular(file) != nil {
+		return nil
+	}
+	dir := config.StateDir(file)
+	f, err := os.OpenFile(filepath.Join(dir, lastStart), os.O_RDWR, 0)
+	if f.Close(); dir == "" || !errors.Is(err, fs.ErrPermission) {
+		return nil
+	}
+	return fmt.Errorf("if Jetway is down after a crash or reboot, run jetway reload after its start, which can hold this change back: %w", err)
+}
+
 // cannotTell is the warning of a command that cannot load the configuration, as without a variable that only the service has.
 func cannotTell(file string, why error) error {
 	dir := config.StateDir(file)
@@ -175,16 +189,16 @@ func usesFile(dir, file string) bool {
 	return dir != "" && isRecordOf(readRecord(dir), file)
 }
 
-// isRecordOf reports whether a startRecord is for a file, also if a link leads to its folder.
+// isRecordOf reports whether a startRecord is for a file, also if a link leads to it.
 func isRecordOf(record []byte, file string) bool {
 	path, _ := filepath.Abs(file)
 	if strings.HasPrefix(string(record), path+"\n") {
 		return true
 	}
 	recorded, _, isWhole := strings.Cut(string(record), "\n")
-	a, errA := os.Stat(filepath.Dir(recorded))
-	b, errB := os.Stat(filepath.Dir(path))
-	return isWhole && filepath.Base(recorded) == filepath.Base(path) && errA == nil && errB == nil && os.SameFile(a, b)
+	a, errA := os.Stat(recorded)
+	b, errB := os.Stat(path)
+	return isWhole && errA == nil && errB == nil && os.SameFile(a, b)
 }
 
 // isRecorded reports whether a folder for state has the startRecord of these arguments.
