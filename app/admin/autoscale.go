@@ -32,7 +32,7 @@ func scalingAlarms(all []autoscale.ClusterStatus) []problem.Problem {
 	var alarms, warnings []problem.Problem
 	for _, c := range all {
 		p := problem.ScalingFails.Sayf("%s cannot start members", balancer.ClusterID{Domain: c.Domain, SubDomain: c.SubDomain}).
-			See("jetway scale "+c.Domain).OfCluster(c.Domain, c.SubDomain)
+			See("jetway scale").OfCluster(c.Domain, c.SubDomain)
 		if c.Alarm {
 			alarms = append(alarms, p.And(fmt.Sprintf("%d starts failed in a row", c.Failures)))
 		} else if c.Leader && c.Limit != "" && c.Ready+c.Booting == 0 {

@@ -22,8 +22,9 @@ Signals:
   SIGHUP           reload the configuration; a change of the file does the same
   SIGUSR1          reopen the log files, after a log rotation
   SIGTERM, SIGINT  stop: accept no new connections and wait up to timeouts.drain
-                   for requests in flight; a second signal ends Jetway at once,
-                   but after an upgrade only if the new process gets it
+                   for requests in flight; a second signal, half a second later
+                   or more, ends Jetway like a crash, but after an upgrade only
+                   if the new process gets it
   SIGQUIT          end at once with a dump of all stacks, unlike nginx
 
 Exit codes: 0 clean stop, 1 it could not start or cut off requests at the stop,

@@ -14,7 +14,7 @@ import (
 // clusterScaling has the inherited keys for the size of a cluster.
 type clusterScaling struct {
 	Settings autoscale.Settings `key:",inline"`
-	// queue for requests while an elastic cluster has no members; requests over these limits get 503
+	// queue for requests while an elastic cluster has no members; requests over these limits get 503, as do those that wait during an upgrade
 	Queue balancer.QueueLimits `key:"autoscale.wait"`
 	// how Jetway starts and stops members: one of aws, exec, kubernetes, process and webhook
 	Driver *driver.Config `key:"autoscale.driver"`
