@@ -198,7 +198,7 @@ func TestFolderWarnsOfItsRestore(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		p.serve("a", 3)
 		for _, want := range []bool{false, true} {
-			time.Sleep(flushEvery)
+			time.Sleep(2 * flushEvery)
 			p.Store.Save()
 			r, err := ReadFolder(filepath.Join(p.StateDir, Folder), Query{From: time.Unix(0, 0)})
 			if err != nil || strings.Contains(strings.Join(r.Notes, " "), "a copy of its folder") != want {
