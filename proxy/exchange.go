@@ -297,7 +297,7 @@ func (x *exchange) fail(f fault) (keep bool) {
 		for r.nextPiece(bufferSize) != nil {
 			// skip the part of the body that has arrived
 		}
-		keep = r.body.Done && !x.attempt.upload.started && !r.isLast()
+		keep = r.body.Done && !x.attempt.upload.started && !r.isLast() && (w.continued || !r.waitsWithoutBody())
 	}
 	c.lingerOnClose = c.lingerOnClose || !keep
 	w.endBy = time.Time{} // error responses do not depend on timeouts.total

@@ -64,4 +64,8 @@ func TestExpectWithEmptyBody(t *testing.T) {
 			t.Fatalf("got %v, %v, want %d", r, err, want)
 		}
 	}
+	io.WriteString(c, "PUT / HTTP/1.1\r\nHost: unknown.invalid\r\nExpect: 100-continue\r\nContent-Length: 0\r\n\r\n")
+	if r, err := http.ReadResponse(in, nil); err != nil || r.StatusCode != 404 || !r.Close {
+		t.Errorf("a refusal without a 100 must close the connection: %v, %v", r, err)
+	}
 }
