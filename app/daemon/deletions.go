@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"jetway/app/config"
@@ -16,6 +17,7 @@ import (
 	"jetway/balancer/session"
 	"jetway/internal/files"
 	"jetway/internal/problem"
+	"jetway/internal/text"
 	"jetway/tenant"
 	"jetway/tenant/meter"
 	"jetway/tenant/orders"
@@ -53,6 +55,27 @@ func (k *orderKeeper) RequireMissing(ctx context.Context, name string) error {
 		return refuse(http.StatusConflict, "tenants file %q still has tenant %s; run \"jetway tenants remove %[2]s\" on the machine of %s", u.cfg.TenantsFile, name, k.Name)
 	}
 	return refuse(http.StatusConflict, "tenants file %q still has tenant %s; remove it there with an editor, and then repeat this", u.cfg.TenantsFile, name)
+}
+
+// KeysOnDisk implements order.Directory.
+func (k *orderKeeper) KeysOnDisk(name string) []tenant.KeyHash {
+	return keysInFile(k.lb.tenants.current().cfg.KeysFile, name)
+}
+
+// keysInFile returns the keys of a name. Of a damaged file, it returns those that can be read.
+func keysInFile(path, name string) (list []tenant.KeyHash) {
+	if path == "" || config.CheckRegular(path) != nil {
+		return nil
+	}
+	saved, _ := text.ReadSaved(path, config.TenantsFileSizeMax) // a reload reports its problems
+	content, _, _ := text.Decode(saved)
+	f, _ := tenant.ParseKeysFile(content)
+	for _, key := range f.Keys {
+		if strings.EqualFold(key.Tenant, name) {
+			list = append(list, key.Hash)
+		}
+	}
+	return list
 }
 
 // NamesOf implements order.Directory.

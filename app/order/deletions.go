@@ -36,6 +36,8 @@ const (
 type Directory interface {
 	// RequireMissing returns an error unless the directory lacks a name now. It says what to do.
 	RequireMissing(ctx context.Context, name string) error
+	// KeysOnDisk returns the keys of a name in the keys file as it is now, which need not be loaded yet.
+	KeysOnDisk(name string) []tenant.KeyHash
 	// CatchUpOnFile loads a tenants file that has changed. If that is held back, it refuses the names that have other tenants there.
 	CatchUpOnFile(names []string) (note string, _ error)
 	// FormerIDs returns the tenants that have had a name here, and that are not deleted.
@@ -166,6 +168,7 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 		return nil, err
 	}
 	keys := c.Router.Table().Tenants().KeysInFile(func(tenant string) bool { return tenant == name })
+	keys = append(keys, c.Directory.KeysOnDisk(name)...)
 	for _, a := range c.Store.Ask(c, store.Question{Topic: topicRemains, Body: []byte(name), Reach: store.OneSite}).Answers {
 		var theirs remains
 		json.Unmarshal(a.Body, &theirs) // an earlier release says nothing
