@@ -32,7 +32,7 @@ func (lb *loadBalancer) tenantMetrics() metrics.Collector {
 		metrics.Counter("directory_evicted_total", "Tenants removed because the cache was full.", func(v overview) uint64 { return v.Evicted }),
 		metrics.Counter("directory_from_peers_total", "Tenant records received from peers.", func(v overview) uint64 { return v.FromPeers }),
 		metrics.Gauge("tenants_busy", "Tenants with limits that have a request in flight or had one recently.", func(v overview) float64 { return float64(v.TrackedTenants) }),
-		metrics.Counters("tenant_requests_total{tenant,id}", "Requests of the busiest tenants since they became busy, and of all others together; without preflights, redirects to HTTPS, and refusals for a quota, a login or source_rate.", func(v overview, send metrics.Send) {
+		metrics.Counters("tenant_requests_total{tenant,id}", "Requests of the busiest tenants since they became busy, and of all others together; without preflights, redirects to HTTPS, and refusals for a state, a quota, a login or source_rate.", func(v overview, send metrics.Send) {
 			series.send(v.Top, v.Others.Requests, send)
 		}),
 	)
