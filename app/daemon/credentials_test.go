@@ -93,6 +93,21 @@ func TestKeysLeftWhileStopped(t *testing.T) {
 	}
 }
 
+// TestRenameWhileStopped: the next tenant with the name gets no key, unless the keys file has changed too.
+func TestRenameWhileStopped(t *testing.T) {
+	hash := tenant.KeyHash(sha256.Sum256([]byte("k")))
+	keys := fmt.Sprintf("beta,%s\n", hash)
+	for lastKeysFile, want := range map[string]error{keys: tenant.ErrLeftKey, "other": nil} {
+		dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "api-keys.csv": keys, "tenants.csv": "renamed,2\nbeta,3\n",
+			"last-tenants.csv": "name,id\nacme,1\nbeta,2\n", lastKeys: fmt.Sprintf("\"api-keys.csv\" 1\n%x\n", sha256.Sum256([]byte(lastKeysFile)))})
+		lb.restoreCredentials(dir)
+		lb.tenants.noteLeftKeysAtStart(lb.reloader.current.Load(), dir)
+		if _, got := lb.router.Table().Tenants().TenantOfKey(hash, 0, 0); got != want {
+			t.Errorf("after %q: %v, want %v", lastKeysFile, got, want)
+		}
+	}
+}
+
 // TestApplyKeys: a keys file can come with the first rule that needs it, but cannot be any other file.
 func TestApplyKeys(t *testing.T) {
 	harness.Thorough(t)

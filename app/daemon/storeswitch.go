@@ -172,6 +172,11 @@ func (t *tenantComponent) noteLeftKeys(cfg *config.Config, before, after *tenant
 // refuse the file when they return.
 func (t *tenantComponent) noteLeftKeysAtStart(cfg *config.Config, stateDir string) {
 	known, list := t.revoked.Left(), t.current().list
+	if renamed := keysOfRenamed(cfg, stateDir, list); len(renamed) > 0 && !cfg.Tenants.Directory.Store {
+		maps.Copy(renamed, known)
+		known = renamed
+		t.revoked.RestoreLeft(known)
+	}
 	if t.noteLeftKeys(cfg, nil, list); !maps.Equal(known, t.revoked.Left()) { // only then, because the file can be large
 		last, _ := cfg.SavedTenants(stateDir)
 		t.revoked.RestoreLeft(known)
