@@ -174,9 +174,6 @@ func (c *Config) TenantsFileHash() string {
 	return c.fileFingerprints[c.Tenants.Directory.TenantsFile].hash
 }
 
-// KeysFileHash is TenantsFileHash for the keys file.
-func (c *Config) KeysFileHash() string { return c.fileFingerprints[c.Tenants.Directory.KeysFile].hash }
-
 // TenantsSource returns the file that has the tenants of c: the one that it names, or a copy or draft.
 func (c *Config) TenantsSource() string { return c.tenantsFile }
 

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -158,17 +157,18 @@ func checkKeysLost(next *config.Config, lost, before int) error {
 	return nil
 }
 
-// lastKeys is the file in state_dir that has the path of the keys file in use, and its number of keys. A second line has its hash.
+// lastKeys is the file in state_dir that has the path of the keys file in use, and its number of keys.
 const lastKeys = "last-keys"
 
 func saveKeyCount(cfg *config.Config) error {
 	path, count := filepath.Join(cfg.StateDir, lastKeys), cfg.OfFiles.Keys.Len()
 	if count == 0 {
 		os.Remove(path) // if it stays, a start can warn without need
+		os.Remove(filepath.Join(cfg.StateDir, lastKeyOwners))
 		return nil
 	}
 	file, _ := filepath.Abs(cfg.Tenants.Directory.KeysFile)
-	return files.ReplaceText(path, 0o600, time.Time{}, fmt.Sprintf("%q %d\n%s\n", file, count, cfg.KeysFileHash()))
+	return errors.Join(files.ReplaceText(path, 0o600, time.Time{}, fmt.Sprintf("%q %d\n", file, count)), saveKeyOwners(cfg))
 }
 
 // checkKeysSinceLastStart is checkKeysShrink for a new process, which can only warn. There is no copy of the file, because
@@ -193,46 +193,6 @@ func KeysLastUsed(cfg *config.Config) (before int) {
 		return 0
 	}
 	return before
-}
-
-// keysOfRenamed returns the keys that would go to another tenant, because theirs was renamed since the last process and its name
-// is used again. A start can tell this only if the keys file is unchanged.
-func keysOfRenamed(cfg *config.Config, stateDir string, now *tenant.List) map[string]tenant.LeftBy {
-	text, _ := files.ReadMax(filepath.Join(stateDir, lastKeys), 8<<10) // without it, there is nothing to compare
-	if hash := cfg.KeysFileHash(); now == nil || hash == "" || !strings.HasSuffix(string(text), "\n"+hash+"\n") || cfg.HasCopy() {
-		return nil
-	}
-	before, _ := cfg.SavedTenants(stateDir)
-	if before == nil {
-		return nil
-	}
-	left, isOther := map[string]tenant.LeftBy{}, hasOtherTenant(before, now)
-	cfg.OfFiles.Keys.FindKept(cfg.OfFiles.Keys, func(name string, hash tenant.KeyHash) bool {
-		if isOther(name) {
-			was, _ := before.Lookup([]byte(name), 0)
-			left[hash.String()] = tenant.LeftBy{Tenant: name, ID: was.ID.Public()}
-		}
-		return false
-	})
-	return left
-}
-
-// hasOtherTenant returns a function that reports whether a name has gone to another tenant. Another ID can be a correction, unless
-// the former one goes on under another name.
-func hasOtherTenant(before, after *tenant.List) func(name string) bool {
-	remaining := sync.OnceValue(func() map[tenant.ID]bool {
-		ids := map[tenant.ID]bool{}
-		after.Each(func(_ []byte, f tenant.Facts) bool {
-			ids[f.ID] = true
-			return true
-		})
-		return ids
-	})
-	return func(name string) bool {
-		was, outcome := before.Lookup([]byte(name), 0)
-		is, now := after.Lookup([]byte(name), 0)
-		return outcome != tenant.Unknown && now != tenant.Unknown && was.ID != is.ID && remaining()[was.ID]
-	}
 }
 
 // checkLeftKeys refuses a new tenant that would get keys which were there before it.

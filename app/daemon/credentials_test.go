@@ -93,17 +93,22 @@ func TestKeysLeftWhileStopped(t *testing.T) {
 	}
 }
 
-// TestRenameWhileStopped: the next tenant with the name gets no key, unless the keys file has changed too.
+// TestRenameWhileStopped: the next tenant with the name gets only the keys that were given to that name since.
 func TestRenameWhileStopped(t *testing.T) {
-	hash := tenant.KeyHash(sha256.Sum256([]byte("k")))
-	keys := fmt.Sprintf("beta,%s\n", hash)
-	for lastKeysFile, want := range map[string]error{keys: tenant.ErrLeftKey, "other": nil} {
-		dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "api-keys.csv": keys, "tenants.csv": "renamed,2\nbeta,3\n",
-			"last-tenants.csv": "name,id\nacme,1\nbeta,2\n", lastKeys: fmt.Sprintf("\"api-keys.csv\" 1\n%x\n", sha256.Sum256([]byte(lastKeysFile)))})
-		lb.restoreCredentials(dir)
-		lb.tenants.noteLeftKeysAtStart(lb.reloader.current.Load(), dir)
-		if _, got := lb.router.Table().Tenants().TenantOfKey(hash, 0, 0); got != want {
-			t.Errorf("after %q: %v, want %v", lastKeysFile, got, want)
+	old, added, moved := tenant.KeyHash{1}, tenant.KeyHash{2}, tenant.KeyHash{3}
+	_, last := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "api-keys.csv": fmt.Sprintf("beta,%s\nacme,%s\n", old, moved), "tenants.csv": "beta,2\n"})
+	dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "api-keys.csv": fmt.Sprintf("beta,%s\nbeta,%s\nbeta,%s\n", old, added, moved),
+		"tenants.csv": "renamed,2\nbeta,3\n", "last-tenants.csv": "name,id\nacme,1\nbeta,2\n"})
+	cfg := last.reloader.current.Load()
+	cfg.StateDir = dir
+	if err := saveKeyCount(cfg); err != nil {
+		t.Fatal(err)
+	}
+	lb.restoreCredentials(dir)
+	lb.tenants.noteLeftKeysAtStart(lb.reloader.current.Load(), dir)
+	for key, want := range map[tenant.KeyHash]error{old: tenant.ErrLeftKey, added: nil, moved: nil} {
+		if _, got := lb.router.Table().Tenants().TenantOfKey(key, 0, 0); got != want {
+			t.Errorf("key %.2s: %v, want %v", key, got, want)
 		}
 	}
 }

@@ -25,8 +25,11 @@ func TestNewProcessNoticesEndOfOld(t *testing.T) {
 	theirs.Close()
 	defer conn.Close()
 	p := &predecessor{processLink: newProcessLink(conn)}
-	if old.Write([]byte("\n")); p.hasEnded() || p.hasEnded() {
-		t.Error("the line end of the inheritance counts as the end")
+	old.Write([]byte("\n"))
+	for range 2 {
+		if p.hasEnded() {
+			t.Error("the line end of the inheritance, or silence, counts as the end")
+		}
 	}
 	old.Close()
 	harness.Eventually(t, "the end is noticed", p.hasEnded)

@@ -23,6 +23,8 @@ func (noDirectory) DropOtherNames(Deletions) {}
 
 func (noDirectory) IsCached() bool { return false }
 
+func (noDirectory) KeysOnDisk(string) []tenant.KeyHash { return nil }
+
 func (noDirectory) LookUpOtherNames(context.Context, string, []tenant.ID, ...string) error {
 	return nil
 }
