@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -94,7 +95,7 @@ func (s *Server) protect(next http.Handler) http.Handler {
 		recorder, defaultStatus, name := &statusWriter{ResponseWriter: w}, http.StatusInternalServerError, who.String()
 		defer func() { // also after a panic, because the handler may have changed something
 			s.stats.changesAccepted.Add(1)
-			s.log.Info().Str("operator", name).Str("from", origin(r)).Str("method", r.Method).Str("path", r.URL.RequestURI()).
+			s.log.Info().Str("operator", name).Str("from", origin(r)).Str("method", r.Method).Str("path", withoutTokens(r.URL.RequestURI())).
 				Int("status", cmp.Or(recorder.status, defaultStatus)).Msg("change requested through the admin API")
 		}()
 		next.ServeHTTP(recorder, withRequester(r, name))
@@ -216,7 +217,7 @@ func (s *Server) deny(w http.ResponseWriter, r *http.Request, who operator, stat
 		s.stats.refusedForOtherReasons.Add(1)
 	}
 	if s.logLimiter.allow(time.Now()) {
-		s.log.Warn().Stringer("operator", who).Str("from", origin(r)).Str("method", r.Method).Str("path", r.URL.Path).
+		s.log.Warn().Stringer("operator", who).Str("from", origin(r)).Str("method", r.Method).Str("path", withoutTokens(r.URL.Path)).
 			Int("status", status).Str("reason", why).Msg("admin request refused")
 	}
 	err := errors.New(why)
@@ -302,4 +303,12 @@ type debugWriter struct{ log zerolog.Logger }
 func (w debugWriter) Write(p []byte) (int, error) {
 	w.log.Debug().Str("detail", strings.TrimSpace(string(p))).Msg("admin connection error")
 	return len(p), nil
+}
+
+// withoutTokens hides the admin tokens and API keys of Jetway that somebody has put into a URL by mistake.
+func withoutTokens(url string) string {
+	if !strings.Contains(url, order.TokenPrefix) && !strings.Contains(url, "jw_") {
+		return url
+	}
+	return regexp.MustCompile(`(`+order.TokenPrefix+`|jw_)[A-Za-z0-9_-]{26,}`).ReplaceAllString(url, "${1}...")
 }

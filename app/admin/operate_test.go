@@ -3,6 +3,7 @@ package admin
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -26,6 +27,7 @@ import (
 	"jetway/balancer"
 	"jetway/internal/compat"
 	"jetway/internal/problem"
+	"jetway/tenant"
 	"jetway/test/harness"
 )
 
@@ -552,6 +554,19 @@ func TestRemovedAuthority(t *testing.T) {
 		expired.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}, VerifiedChains: [][]*x509.Certificate{{{NotAfter: cert.NotBefore}, cert}}}
 		if _, got := a.identify(expired); got {
 			t.Error("an expired certificate counts")
+		}
+	}
+}
+
+func TestLogsHaveNoTokenOfAURL(t *testing.T) {
+	key, _ := tenant.NewKey()
+	for url, want := range map[string]string{
+		"/api/v1/tokens/" + order.TokenPrefix + rand.Text(): "/api/v1/tokens/jetway_admin_...",
+		"/api/v1/api-keys/" + key + "/revoke":               "/api/v1/api-keys/jw_.../revoke",
+		"/api/v1/tenants/jw_shop":                           "/api/v1/tenants/jw_shop",
+	} {
+		if got := withoutTokens(url); got != want {
+			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }
