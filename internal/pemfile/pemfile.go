@@ -210,8 +210,8 @@ func ReadPair(certFile, keyFile string) (pair *tls.Certificate, notes []*Error, 
 	all := slices.DeleteFunc(slices.Clone(issues), func(old certificate) bool {
 		return slices.ContainsFunc(issues, func(c certificate) bool { return c.renews(old) })
 	})
-	hasEnded := func(c certificate) bool { return c.parsed != nil && time.Now().After(c.parsed.NotAfter) }
-	all = append(slices.DeleteFunc(slices.Clone(all), hasEnded), slices.DeleteFunc(all, func(c certificate) bool { return !hasEnded(c) })...) // the last choice
+	now := time.Now()
+	slices.SortStableFunc(all, func(a, b certificate) int { return a.rankAt(now) - b.rankAt(now) })
 	key, keyBlock, besideKey, err := readKey(keyFile)
 	if err != nil {
 		return nil, nil, err
@@ -244,7 +244,7 @@ func ReadPair(certFile, keyFile string) (pair *tls.Certificate, notes []*Error, 
 		notes = append(notes, &Error{keyFile, problem.New("has a key that is too short for TLS, so handshakes fail", "RSA with 2048 bits or more, or ECDSA with P-256 or more")})
 	}
 	// Further up, an expired one can be a cross-signature, which clients skip.
-	if now := time.Now(); len(chain) > 1 && now.After(chain[1].parsed.NotAfter) && now.Before(pair.Leaf.NotAfter) {
+	if len(chain) > 1 && now.After(chain[1].parsed.NotAfter) && now.Before(pair.Leaf.NotAfter) {
 		notes = append(notes, &Error{certFile, problem.New(fmt.Sprintf("has the issuer %s in line %d, which expired on %s, so clients can reject the chain",
 			subject(chain[1]), chain[1].line, chain[1].parsed.NotAfter.UTC().Format(time.DateOnly)), "the present intermediate of the authority")})
 	}
@@ -260,6 +260,17 @@ func ReadPair(certFile, keyFile string) (pair *tls.Certificate, notes []*Error, 
 		note(keyFile, besideKey)
 	}
 	return pair, notes, nil
+}
+
+// rankAt is the order of choice: valid, not yet valid, expired.
+func (c certificate) rankAt(now time.Time) int {
+	switch {
+	case c.parsed != nil && now.After(c.parsed.NotAfter):
+		return 2
+	case c.parsed != nil && now.Before(c.parsed.NotBefore):
+		return 1
+	}
+	return 0
 }
 
 // skipped continues a sentence about the certificates of a file with one that does not count; empty: all do.

@@ -155,6 +155,7 @@ func TestRenewedCertificates(t *testing.T) {
 	f(again(host, host, -1, 365, "other.test")+again(host, middle, 5, 95)+m, "host:95 middle:900 []")
 	f(again(host, middle, -90, -1, "other.test")+h+m, "host:90 middle:900 ")
 	f(h+again(middle, otherRoot, -900, -1)+m, "host:90 middle:900 ")
+	f(again(host, middle, 5, 95)+h+m, "host:90 middle:900 host:95 ")
 	f(h+expired+m, "host:90 middle:900 []")
 	f(h+m+again(middle, otherRoot, -1, 999), "host:90 middle:900 middle:999 []")
 	f(h+m+again(root, otherRoot, -900, -1), "host:90 middle:900 root:-1 []")
