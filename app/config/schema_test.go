@@ -301,6 +301,9 @@ func TestEditorSchema(t *testing.T) {
 			}
 			if _, ok := k.tag.Lookup("default"); ok && !k.isList {
 				v["default"] = d.standard()
+				if text, kinds := d.standard(), fmt.Sprint(v); json.Valid([]byte(text)) && (text[0] == '"' || strings.Contains(kinds, "integer") || strings.Contains(kinds, "number") || strings.Contains(kinds, "boolean")) {
+					v["default"] = json.RawMessage(text)
+				}
 			}
 			properties[k.name] = v
 			if at == "services" {

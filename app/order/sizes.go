@@ -68,7 +68,7 @@ func scale(c *Call, in *struct {
 	if in.Release {
 		in.Size = nil
 	} else if in.Size == nil {
-		return nil, errors.New(`parameter "size" is missing; expected a number, or release=1`)
+		return nil, &FieldError{"size", errors.New(`parameter "size" is missing; expected a number, or release=1`)}
 	}
 	err := c.Order(Sizes, func() ([]store.Record, error) {
 		err := c.Scaler.CheckSize(cluster, in.Size, c.HasEarlierPeer())
