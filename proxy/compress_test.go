@@ -73,6 +73,7 @@ func TestCompressHeaders(t *testing.T) {
 	p.expect(t, "GET /\nIf-None-Match: \"a-gzip\", W/\"v1-jetway-br\"\nIf-Match: \"v1-jetway-zstd\"\nIf-Range: \"v1-jetway-gzip\"",
 		"If-None-Match: \"a-gzip\", W/\"v1\"\n", "If-Match: \"v1\"\n", "If-Range: \"v1-jetway-gzip\"\n")
 	p.expect(t, "GET /\nIf-Match: \"v1-jetway-gzip\"\nRange: bytes=5-", "!bytes=5-")
+	p.expect(t, "GET /\nIf-Range: \"v1-jetway-gzip\"\nRange: bytes=5-", "!bytes=5-")
 	p.expect(t, "GET /\nIf-Match: \"v1\"\nRange: bytes=5-", "bytes=5-")
 	p.expect(t, "GET /\nIf: (<urn:uuid:1> [\"v1-jetway-gzip\"]) (Not [\"v0-jetway-br\"])", "If: (<urn:uuid:1> [\"v1\"]) (Not [\"v0\"])\n")
 	p.expect(t, "GET /\nAccept-Encoding: br\nIf-None-Match: \"v1-jetway-gzip\", \"v0-jetway-br\"", "If-None-Match: \"v1-jetway-gzip\", \"v0\"\n")

@@ -125,7 +125,7 @@ func (c *Compress) New(env *Env) (Filter, error) {
 		}}, nil
 }
 
-// request gives the member its own ETags back. If-Range keeps Jetway's, and If-Match loses its range, so no client joins parts of both forms.
+// request gives the member its own ETags back. With Jetway's in If-Range or If-Match it loses its range, so no client joins parts of both forms.
 func (c *compressor) request(x *Exchange) *Reply {
 	for _, name := range [...]string{"If-None-Match", "If-Match", "If"} { // the last one is of WebDAV (RFC 4918, 10.4)
 		if !hasText(&x.Request.Header, name, tagMark) {
@@ -144,6 +144,9 @@ func (c *compressor) request(x *Exchange) *Reply {
 		if x.SetHeader(name, tags); name == "If-Match" {
 			x.SetHeader("Range", "")
 		}
+	}
+	if hasText(&x.Request.Header, "If-Range", tagMark) { // it never matches, but aiohttp does not compare it
+		x.SetHeader("Range", "")
 	}
 	if x.DryRun {
 		if e := c.accepted(x.Request); e != nil {
