@@ -51,7 +51,7 @@ type ClusterConfig struct {
 	Tenants, Plans []string    // that its domain lists
 	SplitRules     []SplitRule // those among the rules in Filters
 	// host names: exact, or `*.` and a suffix, or `*` for all other hosts and for HTTP/1.0 requests without Host; each
-	// can have a path, see [routing](routing.md#paths); required on the service, domain or sub-domain, not allowed in defaults
+	// can have a path, see [routing](routing.md#paths); required on the service, domain or sub-domain, not allowed in defaults. An exact one has no underscore. A request whose absolute URL spells another host or port than `Host` gets 400
 	Hosts []string `key:"hosts,optional" is:"host pattern"`
 	// how Jetway chooses a member, see [balancing](balancing.md); with little traffic, `peak_ewma` takes the faster one whatever its weight
 	Balance string `key:"balance" is:"policy" default:"least_requests"`

@@ -21,7 +21,7 @@ type Config struct {
 	Timeouts Timeouts `key:"loadbalancer.timeouts"`
 	// limits for clients
 	Limits Limits `key:"loadbalancer.limits"`
-	// one line for each request, without cookies and Authorization
+	// one line for each request, without cookies, Authorization, User-Agent and Referer; with escapes, a line can have 25 KB, which rsyslog and GoAccess cut
 	AccessLog accesslog.Config `key:"loadbalancer.access_log"`
 	// proxies whose forwarding headers (X-Forwarded-*, Forwarded, X-Request-Id; X-Real-IP is only passed on, and names no client) and tenant headers Jetway
 	// accepts; it replaces those of all other clients. A proxy that sends only Forwarded must remove X-Forwarded-*, or clients choose their address.
@@ -152,7 +152,7 @@ type Timeouts struct {
 	// upgraded connection (WebSocket) or gRPC call without data, or of which one side reads nothing; data in the kernel's buffers counts
 	// as sent; once a WebSocket client has ended its stream, at most twice `header`. The access log does not say why a WebSocket has ended; if a
 	// member answers one of HTTP/2 with 2xx, the client gets 502, but log and bill have 2xx. A gRPC call waits at least `response_header` for its headers,
-	// and an idle one whose client can still send ends with `body_timeout`
+	// and an idle one whose client can still send ends with `body_timeout`. Whenever Jetway ends a WebSocket, it sends no close frame
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
 	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade.
 	// A stop closes idle connections at once, so take Jetway out of a load balancer in front first. In an upgrade they stay for this time (not at `admin.address`), and a request

@@ -20,7 +20,8 @@ func runCommand(use string) *cobra.Command {
 Signals:
 
   SIGHUP           reload the configuration; a change of the file does the same
-  SIGUSR1          reopen the log files, after a log rotation
+  SIGUSR1          reopen the log files, after a log rotation; it reaches the first
+                   and the newest process of upgrades
   SIGTERM, SIGINT  stop: accept no new connections and wait up to timeouts.drain
                    for requests in flight; a second signal, half a second later
                    or more, ends Jetway like a crash, but after an upgrade only
@@ -29,7 +30,8 @@ Signals:
 
 Exit codes: 0 clean stop, 1 it could not start or cut off requests at the stop,
 2 the command line is wrong or a second signal came. What an old process cuts
-off after an upgrade does not count.`,
+off after an upgrade does not count. A start that still waits for an earlier
+process dies by the signal.`,
 		Example: `  jetway run
   jetway run -c new.conf --log-format json`,
 		Args: noArguments,

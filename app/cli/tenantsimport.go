@@ -18,7 +18,8 @@ func tenantsImport() *cobra.Command {
 		Long: `Adds the tenants of a file, .csv or .yaml as tenants.directory.file has it, and
 replaces those of the same name: all of them, or none if something is wrong.
 Tenants keep that for which a table has no column, such as their plan or hosts.
-In YAML, the same holds for a key that no tenant has.
+In YAML, the same holds for a key that no tenant has. An old list without IDs
+makes deleted and renamed tenants anew. Only the first mistake is reported.
 
 To change from YAML to a table, import the whole file into an empty one. Only then
 new names keep their API keys, so check that their IDs are the same. Jetway can

@@ -19,7 +19,7 @@ import (
 
 // Certificate is a pair of PEM files.
 type Certificate struct {
-	CertFile string `key:"cert_file,required" is:"file"`            // PEM: the server's certificate and its issuers, in any order; only a listener keeps the old one if the new one is expired or not yet valid; a new one with a missing or expired issuer, or too short a key, is used
+	CertFile string `key:"cert_file,required" is:"file"`            // PEM: the server's certificate and its issuers, in any order; only a listener keeps the old one if the new one is expired or not yet valid; a new one with a missing or expired issuer, or too short a key, is used; of several in one file, Jetway chooses when it reads the file
 	KeyFile  string `key:"key_file,required" is:"file" check:"any"` // PEM private key of the certificate
 }
 
