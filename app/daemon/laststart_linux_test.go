@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -29,18 +30,7 @@ func TestReadOnlyRecord(t *testing.T) {
 	if err := os.Chmod(path, 0o444); err != nil {
 		t.Fatal(err)
 	}
-	if os.Geteuid() == 0 { // root can write to all files, so become another user
-		for _, d := range []string{dir, filepath.Dir(dir)} {
-			if err := os.Chmod(d, 0o755); err != nil {
-				t.Fatal(err)
-			}
-		}
-		runtime.LockOSThread() // and no unlock, so that the thread ends with this goroutine
-		if err := syscall.Setfsuid(65534); err != nil {
-			t.Fatal(err)
-		}
-		defer syscall.Setfsuid(0) // so that the folder can be removed
-	}
+	becomeOtherUser(t, dir)
 	if _, err := os.ReadFile(path); err != nil {
 		t.Fatal(err)
 	}
@@ -49,6 +39,35 @@ func TestReadOnlyRecord(t *testing.T) {
 	}
 	if !hasUsedFile(dir, "lb.conf") || hasUsedFile(dir, "other.conf") {
 		t.Error("it does not tell to which file the orders of its folder belong")
+	}
+}
+
+// becomeOtherUser makes the modes of the files in a temporary folder count for this test, also if it runs as root.
+func becomeOtherUser(t *testing.T, dir string) {
+	if os.Geteuid() != 0 {
+		return
+	}
+	runtime.LockOSThread() // and no unlock, so that the thread ends with this goroutine
+	if err := errors.Join(os.Chmod(dir, 0o755), os.Chmod(filepath.Dir(dir), 0o755), syscall.Setfsuid(65534)); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { syscall.Setfsuid(0) }) // so that the folder can be removed
+}
+
+// TestCommandWithoutStateAccess: it cannot see whether Jetway has crashed, and says so.
+func TestCommandWithoutStateAccess(t *testing.T) {
+	dir := t.TempDir()
+	file, record := filepath.Join(dir, "lb.conf"), filepath.Join(dir, "state", lastStart)
+	err := errors.Join(os.WriteFile(file, []byte("loadbalancer: {state_dir: state}\n"), 0o644), os.Mkdir(filepath.Dir(record), 0o755))
+	if err = errors.Join(err, CheckStateAccess(file)); err != nil {
+		t.Fatalf("before the first start: %v", err)
+	}
+	if err = errors.Join(os.WriteFile(record, []byte(startRecord(file, false)), 0o600), CheckStateAccess(file), os.Chmod(record, 0o400)); err != nil {
+		t.Fatalf("with access: %v", err)
+	}
+	becomeOtherUser(t, dir)
+	if err := CheckStateAccess(file); !errors.Is(err, os.ErrPermission) {
+		t.Errorf("without access: %v", err)
 	}
 }
 
