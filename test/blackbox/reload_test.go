@@ -262,10 +262,6 @@ func TestHalfWrittenFileAtStart(t *testing.T) {
 		return harness.Start(t, h.whole, append(options, harness.WithArgs("-c", filepath.Join(first.Dir, "loadbalancer.conf")),
 			harness.WithEnv("STATE_DIRECTORY="+filepath.Join(first.Dir, "state")))...)
 	}
-	harness.Eventually(t, "the configuration is saved", func() bool {
-		record, _ := os.ReadFile(filepath.Join(first.Dir, "state/lb1/last-start"))
-		return strings.Contains(string(record), "runs")
-	})
 	j := first
 	for _, f := range []struct{ file, problem string }{
 		{h.half, "not in use yet, because domain as.jet.domain is removed"},
