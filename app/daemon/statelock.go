@@ -48,8 +48,8 @@ func lockStateDir(dir string) (*os.File, error) {
 // ones. A read-only folder still has them.
 func lacksOnlyCopy(cfg *config.Config, ofLock error) bool {
 	hasOnlyCopy := cfg.Tenants.Directory.Store && cfg.Standby == nil && cfg.Store == nil && len(cfg.Proxy.Sites) == 0
-	_, err := os.Stat(filepath.Join(cfg.StateDir, store.FolderName))
-	return hasOnlyCopy && (cfg.StateDir == "" || err != nil || errors.Is(ofLock, errStateInUse))
+	stored, _ := os.ReadDir(filepath.Join(cfg.StateDir, store.FolderName))
+	return hasOnlyCopy && (cfg.StateDir == "" || len(stored) == 0 || errors.Is(ofLock, errStateInUse))
 }
 
 // isLockOf reports whether a lock, which can be nil, is that of the folder that has this path now.
