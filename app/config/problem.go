@@ -75,13 +75,20 @@ func (ps *Problems) add(p Problem) {
 	}
 }
 
-// sortAndCompact returns the problems in the order of their position, without duplicates.
+// sortAndCompact returns the problems in the order of their position, without duplicates. A mistake in an anchor
+// keeps only the first of the keys that use it.
 func (ps Problems) sortAndCompact() Problems {
-	ps = slices.Clone(ps) // Compact would leave empty ones in the original
+	ps = slices.Clone(ps) // DeleteFunc would leave empty ones in the original
 	slices.SortStableFunc(ps, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
 	})
-	return slices.Compact(ps)
+	seen := map[Problem]bool{}
+	return slices.DeleteFunc(ps, func(p Problem) bool {
+		p.Key = ""
+		isRepeat := seen[p]
+		seen[p] = true
+		return isRepeat
+	})
 }
 
 // quote returns a text in quotes, shortened if it is long.
