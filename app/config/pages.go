@@ -22,7 +22,8 @@ func readPages(d *decoder, k *key, n *yaml.Node, field, _ any) {
 	for name, value := range entries(n) {
 		if !slices.Contains(reasons, name.Value) && !regexp.MustCompile(`^[45](\d\d|xx)$`).MatchString(name.Value) {
 			slices.Sort(reasons)
-			d.problem(name, quote(name.Value)+" is neither the status nor the reason of an error", "a status from 400 to 599, 4xx, 5xx, or one of "+strings.Join(reasons, ", "))
+			d.problem(name, quote(name.Value)+" is neither the status nor the reason of an error",
+				similarOr(name.Value, reasons, "a status from 400 to 599, 4xx, 5xx, or one of "+strings.Join(reasons, ", ")))
 			continue
 		}
 		page := filter.PageFile{For: name.Value}
