@@ -189,7 +189,7 @@ func (d *Changes) compareHosts(before, after *Side) {
 		b, a := serviceAndSubDomainsOf(before.hosts[p]), serviceAndSubDomainsOf(after.hosts[p])
 		if b != a {
 			d.Hosts = append(d.Hosts, HostChange{p, b, a})
-		} else if x, y := accessOf(before.hosts[p]), accessOf(after.hosts[p]); x != y {
+		} else if x, y := accessOf(before.hosts[p]), accessOf(after.hosts[p]); x != y && !allLetInTheSame(slices.Concat(before.hosts[p], after.hosts[p])) {
 			d.Remarks = append(d.Remarks, fmt.Sprintf("host %s: access changes from %s to %s", p, x, y))
 		}
 	}
@@ -217,14 +217,22 @@ func serviceAndSubDomainsOf(clusters []*balancer.ClusterConfig) string {
 func accessOf(clusters []*balancer.ClusterConfig) string {
 	var parts []string
 	for _, c := range clusters {
-		text := "all clients"
-		if len(c.Listeners)+len(c.AllowFrom) > 0 {
-			text = fmt.Sprintf("%v %v", c.Listeners, c.AllowFrom)
-		}
-		parts = append(parts, c.Key.Domain+": "+text)
+		parts = append(parts, c.Key.Domain+": "+clientsOf(c))
 	}
 	slices.Sort(parts)
 	return strings.Join(parts, ", ")
+}
+
+func clientsOf(c *balancer.ClusterConfig) string {
+	if len(c.Listeners)+len(c.AllowFrom) == 0 {
+		return "all clients"
+	}
+	return fmt.Sprint(slices.Sorted(slices.Values(c.Listeners)), slices.SortedFunc(slices.Values(c.AllowFrom), netip.Prefix.Compare))
+}
+
+// allLetInTheSame reports whether it makes no difference for access which of the clusters a request gets.
+func allLetInTheSame(clusters []*balancer.ClusterConfig) bool {
+	return !slices.ContainsFunc(clusters, func(c *balancer.ClusterConfig) bool { return clientsOf(c) != clientsOf(clusters[0]) })
 }
 
 // compareTenants routes a request of each of the named tenants with both

@@ -3,6 +3,7 @@ package diff
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"jetway/app/config"
@@ -60,4 +61,37 @@ func TestSessionsEndWithKeyOfPeers(t *testing.T) {
 	if leaves, joins := Compare(pair, alone).SessionsThatBreak, Compare(alone, pair).SessionsThatBreak; len(leaves) != 1 || len(joins) != 0 {
 		t.Errorf("it leaves: %q; it joins: %q", leaves, joins)
 	}
+}
+
+func TestRemarkOnAccess(t *testing.T) {
+	side := func(keys string) *Side {
+		t.Helper()
+		c, err := config.Parse("f", []byte(`{membership: {exec: [{command: ["true"]}]}, services: {app: {hosts: [a.test], `+keys+`}}}`), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, err := NewSide(c, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	f := func(before, after string, want bool) {
+		t.Helper()
+		got := Compare(side(before), side(after)).Remarks
+		if strings.Contains(fmt.Sprint(got), "access changes") != want {
+			t.Errorf("from %s to %s: %q", before, after, got)
+		}
+	}
+	const one, two, inner = "domains: {d: {}}", "domains: {d: {}, e: {tenants: [bank]}}", "allow_from: [10.0.0.0/8]"
+	f(one, two, false)
+	f(two, one, false)
+	f(one, "domains: {e: {}}", false)
+	f(inner+", "+one, inner+", "+two, false)
+	f("allow_from: [10.0.0.0/8, 192.0.2.0/24], "+one, "allow_from: [192.0.2.0/24, 10.0.0.0/8], "+one, false)
+	f(one, inner+", "+one, true)
+	f(inner+", "+one, "domains: {e: {}}", true)
+	f(one, "domains: {d: {}, e: {tenants: [bank], "+inner+"}}", true)
+	f("domains: {d: {"+inner+"}, e: {tenants: [bank]}}", "domains: {d: {}, e: {tenants: [bank], "+inner+"}}", true)
+	f("domains: {d: {"+inner+"}, e: {tenants: [bank]}}", "domains: {f: {}, g: {tenants: [bank], "+inner+"}}", true)
 }

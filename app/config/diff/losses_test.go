@@ -245,7 +245,7 @@ services: {app: {hosts: ["*.a.test"], members: ["127.0.0.1:1"]}}}`), nil)
 		}
 		return s
 	}
-	for plans, want := range map[string]string{"free: {}": "", "Free: {}": "", "starter: {}, unused: {}": "1 tenants, such as acme: plan free is removed"} {
+	for plans, want := range map[string]string{"free: {}": "", "Free: {}": "", "starter: {}, unused: {}": "tenant acme: plan free is removed"} {
 		got, _, _ := strings.Cut(strings.Join(Compare(side("free: {}, unused: {}"), side(plans)).Remarks, "; "), ", so ")
 		if got != want {
 			t.Errorf("with %s: %q, want %q", plans, got, want)

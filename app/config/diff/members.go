@@ -82,7 +82,9 @@ func (d *Changes) compareSessions(before, after *Side) {
 			d.addBrokenSessions(all, "some sessions of %s: one of its session cookies is not used any more", b.Key)
 		}
 	}
-	if d.MovedTenants > 0 {
+	if d.MovedTenants == 1 {
+		d.SessionsThatBreak = append(d.SessionsThatBreak, "sessions of the tenant that moves, for the hosts in question")
+	} else if d.MovedTenants > 1 {
 		d.SessionsThatBreak = append(d.SessionsThatBreak, fmt.Sprintf("sessions of the %d tenants that move, for the hosts in question", d.MovedTenants))
 	}
 	d.addBrokenTenantSessions(before)

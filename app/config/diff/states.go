@@ -29,7 +29,11 @@ func (d *Changes) compareStatesAndSites(before, after *Side, names []string) {
 		}
 	}
 	for _, what := range slices.Sorted(maps.Keys(groups)) {
-		d.Remarks = append(d.Remarks, fmt.Sprintf("%d tenants, such as %s: %s", len(groups[what]), groups[what][0], what))
+		who := "tenant " + groups[what][0]
+		if n := len(groups[what]); n > 1 {
+			who = fmt.Sprintf("%d tenants, such as %s", n, groups[what][0])
+		}
+		d.Remarks = append(d.Remarks, who+": "+what)
 	}
 }
 
