@@ -203,6 +203,10 @@ func TestEditorSchema(t *testing.T) {
 	for _, k := range documentedKeys(t) {
 		keys[k.path] = k
 	}
+	anyCase := func(words string) string {
+		return regexp.MustCompile(`[a-z]`).ReplaceAllStringFunc(words, func(c string) string { return "[" + c + strings.ToUpper(c) + "]" })
+	}
+	const onWords, offWords = "true|yes|on|y|t|1", "false|no|off|n|f|0"
 	var section func(s *key, path string) map[string]any
 	value := func(k documentedKey) map[string]any {
 		words, names := k.tag.Get("words"), strings.Split(k.kind.name, ", ")
@@ -227,13 +231,12 @@ func TestEditorSchema(t *testing.T) {
 			return map[string]any{"anyOf": []any{map[string]any{"enum": names[:len(names)-1]}, map[string]any{"type": []string{"string", "object"}}}}
 		case k.kind.name == "true or false":
 			return map[string]any{"type": []string{"boolean", "string", "integer"}, "minimum": 0, "maximum": 1,
-				"pattern": `\$\{|^([01YyNn]|[Yy]es|YES|[Nn]o|NO|[Oo]n|ON|[Oo]ff|OFF|[Tt]rue|TRUE|[Ff]alse|FALSE)$`}
+				"pattern": `\$\{|^(` + anyCase(onWords+"|"+offWords) + `)$`}
 		case k.kind.name == "release":
 			text = map[string]any{"anyOf": []any{map[string]any{"enum": releaseWords()}, map[string]any{"type": "number"}, map[string]any{"type": "string", "pattern": `^v?\d+\.\d+(\.\d+)?$`}}}
 		case words != "":
 			list := strings.Split(strings.ToLower(words), ",")
-			anyCase := regexp.MustCompile(`[a-z]`).ReplaceAllStringFunc(strings.Join(list, "|"), func(c string) string { return "[" + c + strings.ToUpper(c) + "]" })
-			forms := []any{map[string]any{"enum": list}, map[string]any{"type": "string", "pattern": `\$\{|^(` + anyCase + `)$`}}
+			forms := []any{map[string]any{"enum": list}, map[string]any{"type": "string", "pattern": `\$\{|^(` + anyCase(strings.Join(list, "|")) + `)$`}}
 			if slices.Contains(list, "off") { // Helm reads it as false
 				forms = append(forms, map[string]any{"const": false})
 			}
@@ -243,9 +246,9 @@ func TestEditorSchema(t *testing.T) {
 		case k.kind.name == "number", k.kind.name == "rate":
 			text = map[string]any{"type": "number"}
 		case k.kind.name == "duration":
-			text = map[string]any{"type": []string{"string", "integer"}, "minimum": 0, "maximum": 0, "pattern": `^0$|^([0-9.]+ ?[A-Za-z]+ ?)+$`}
+			text = map[string]any{"type": []string{"string", "integer"}, "minimum": 0, "maximum": 0, "pattern": `^0$|^([0-9.]+ *[A-Za-zµμ]+ *)+$`}
 		case k.kind.name == "size":
-			text = map[string]any{"type": []string{"string", "integer"}, "minimum": 0, "maximum": 0, "pattern": `^[0-9.]+ ?([KMGTkmgt]i?[Bb]|[KMGT]i|B)$`}
+			text = map[string]any{"type": []string{"string", "integer"}, "minimum": 0, "maximum": 0, "pattern": `^0$|^[0-9.]+ *([KMGTkmgt][Ii]?[Bb]|[KMGTkmgt][Ii]|[Bb])$`}
 		case k.kind.name == "percentage":
 			text = map[string]any{"type": "string", "pattern": `^[0-9.]+%$`}
 		default:
@@ -283,10 +286,10 @@ func TestEditorSchema(t *testing.T) {
 				v = map[string]any{"type": "array", "items": v}
 			}
 			if k.isFilter {
-				forms := []any{v, map[string]any{"enum": []any{"off", false}}, map[string]any{"type": "string", "pattern": `\$\{`}}
+				forms := []any{v, map[string]any{"enum": []any{"off", false, 0}}, map[string]any{"type": "string", "pattern": `\$\{|^(` + anyCase(offWords) + `)$`}}
 				if len(k.keys) > 0 && !k.isList {
 					delete(v, "required") // they can be inherited
-					if forms = append(forms, map[string]any{"enum": []any{"on", true}}); k.tag.Get("short") != "" {
+					if forms = append(forms, map[string]any{"enum": []any{"on", true, 1}}, map[string]any{"type": "string", "pattern": `^(` + anyCase(onWords) + `)$`}); k.tag.Get("short") != "" {
 						forms = append(forms, map[string]any{"type": []string{"string", "number", "array"}})
 					}
 				}
@@ -346,6 +349,41 @@ func TestEditorSchema(t *testing.T) {
 	schema["$id"] = "loadbalancer.schema.json" // its references begin there
 	values["properties"].(map[string]any)["config"] = schema
 	updateGolden(t, chart, encode(values))
+}
+
+// TestSchemaTakesSpellingsOfParser: an editor or Helm must not refuse these valid values.
+func TestSchemaTakesSpellingsOfParser(t *testing.T) {
+	type node struct {
+		Properties map[string]node
+		AnyOf      []node
+		Pattern    string
+	}
+	var root node
+	data, err := os.ReadFile("schema.json")
+	if err == nil {
+		err = json.Unmarshal(data, &root)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, texts := range map[string][]string{
+		"limits.dry_run": {"ON", "oN", "1", "t", "F"},
+		"limits.body":    {"0", "1KIB", "1ki", "5000b", "1  GB"},
+		"timeouts.total": {"1h  30m", "90000000µs"},
+		"compress":       {"ON", "yes", "1", "OFF", "no", "0"},
+		"rules":          {"OFF", "no"},
+	} {
+		at, keys := root.Properties["services"].Properties["defaults"], "VALUE"
+		for name := range strings.SplitSeq(path, ".") {
+			at, keys = at.Properties[name], strings.Replace(keys, "VALUE", "{"+name+": VALUE}", 1)
+		}
+		for _, text := range texts {
+			mustParse(t, `services: {a: {hosts: [a.test], members: ["10.0.0.1:80"]}, defaults: `+strings.Replace(keys, "VALUE", strconv.Quote(text), 1)+"}", nil)
+			if !slices.ContainsFunc(append(at.AnyOf, at), func(n node) bool { return n.Pattern != "" && regexp.MustCompile(n.Pattern).MatchString(text) }) {
+				t.Errorf("no pattern of %s takes %q", path, text)
+			}
+		}
+	}
 }
 
 // TestExamples parses every YAML example of the documentation that is a whole
