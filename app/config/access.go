@@ -162,7 +162,7 @@ func (d *decoder) checkAccess(order []*filter.Rule, users []*clusterAt, ways map
 				has = "has it with other settings"
 			}
 			if !mentions(&r.Filters, lost.key) {
-				open(lost.key, fmt.Sprintf("the rule takes requests from %s, which has %s, to %s, which %s", lost.from, lost.key, lost.to, has),
+				open(lost.key, fmt.Sprintf("the rule takes requests from %s, which has %s, to %s, which %s", lost.from, lost.key, lost.to, has)+lost.othersText(),
 					lost.key+" there or in this rule: with a value, or off if that is meant")
 			}
 		}

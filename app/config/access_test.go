@@ -194,3 +194,23 @@ func TestSubDomainOfRuleLacksGuard(t *testing.T) {
 	f("LOGIN", "", "", false)
 	f("", "LOGIN", "respond: 404", false)
 }
+
+func TestAllUnguardedDomainsAreNamed(t *testing.T) {
+	f := func(keys, want string) {
+		t.Helper()
+		if got := parseApp(t, keys).Warnings; len(got) != 1 || !strings.HasSuffix(got[0].Message, want) {
+			t.Errorf("%v, want %s", got, want)
+		}
+	}
+	twins := func(names ...string) string {
+		keys := `rules: [{path_prefix: /admin, sub_domain: mgt}], domains: {d: {sub_domains: {worker: {}, mgt: {hosts: [], LOGIN}}}`
+		for _, name := range names {
+			keys += ", " + name + ": {tenant_range: none, sub_domains: {worker: {}, mgt: {hosts: []}}}"
+		}
+		return keys + "}"
+	}
+	f(twins("e"), "others to e/mgt, which does not")
+	f(twins("e", "f", "g"), "others to e/mgt, which does not (the same for f/mgt, g/mgt)")
+	f(twins("e", "f", "g", "h", "i", "j", "k", "l"), "(the same for f/mgt, g/mgt, h/mgt, i/mgt, j/mgt and 2 more)")
+	f(`rules: [{path_prefix: /a, split: {e: 1, f: 1}}], domains: {d: {LOGIN}, e: {hosts: []}, f: {hosts: []}}`, "to e/worker, which does not (the same for f/worker)")
+}

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 
 	"gopkg.in/yaml.v3"
 
@@ -71,7 +72,31 @@ type way struct {
 type detour struct {
 	key      string
 	from, to balancer.ClusterID
-	differs  bool // it has the key with other settings
+	differs  bool     // it has the key with other settings
+	others   []string // more clusters that are like to
+}
+
+// withDetour adds the first detour of each key. Of later ones that are like it, it notes only where they lead.
+func withDetour(list []detour, next detour) []detour {
+	i := slices.IndexFunc(list, func(d detour) bool { return d.key == next.key })
+	if i < 0 {
+		return append(list, next)
+	}
+	if d := &list[i]; d.from == next.from && d.differs == next.differs && d.to != next.to {
+		d.others = append(d.others, next.to.String())
+	}
+	return list
+}
+
+// othersText is the end of a warning.
+func (d *detour) othersText() string {
+	const few = 5
+	if n := len(d.others); n > few {
+		return fmt.Sprintf(" (the same for %s and %d more)", strings.Join(d.others[:few], ", "), n-few)
+	} else if n > 0 {
+		return " (the same for " + strings.Join(d.others, ", ") + ")"
+	}
+	return ""
 }
 
 // check checks the domains and sub-domains of a list of rules, which the users have. It sets Restricted.
@@ -99,7 +124,7 @@ func (w *ruleWays) check(rules filter.Rules, users []*clusterAt) map[*filter.Rul
 		ways[r], r.Restricted = known[key], known[key].restricted
 		for _, u := range ways[r].uneven {
 			if !mentions(&r.Filters, u.key) {
-				w.d.warn(at, fmt.Sprintf("the rule leads some tenants to %s, which has %s, and others to %s, which does not", u.from, u.key, u.to),
+				w.d.warn(at, fmt.Sprintf("the rule leads some tenants to %s, which has %s, and others to %s, which does not", u.from, u.key, u.to)+u.othersText(),
 					u.key+" there too: with a value, or empty or off if that is meant")
 			}
 		}
@@ -157,8 +182,10 @@ func (d *decoder) openTwins(users, twins []*clusterAt) (list []detour) {
 				return c.Service == closed.Service && !c.settings.Refuses() && !d.clusterMentions(c, key) && !slices.Contains(ofDomain[c.Key.Domain], key)
 			}
 			seen = append(seen, key)
-			if i := slices.IndexFunc(twins, isOpen); i >= 0 {
-				list = append(list, detour{key: key, from: closed.Key, to: twins[i].Key})
+			for _, twin := range twins {
+				if isOpen(twin) {
+					list = withDetour(list, detour{key: key, from: closed.Key, to: twin.Key})
+				}
 			}
 		}
 	}
@@ -182,8 +209,8 @@ func (w *way) compare(from, to *clusterAt, takes bool) {
 		to.settings.Logins() != nil && !reflect.DeepEqual(to.settings.Logins(), from.settings.Logins())
 	w.protects = w.protects || len(balancer.LostKeys(&to.ClusterConfig, &from.ClusterConfig, next, old)) > 0
 	for _, key := range balancer.LostGuards(old, next) {
-		if takes && !switchesOff(&to.settings, key) && !slices.ContainsFunc(w.lost, func(d detour) bool { return d.key == key }) {
-			w.lost = append(w.lost, detour{key, from.Key, to.Key, mentions(&to.settings, key)})
+		if takes && !switchesOff(&to.settings, key) {
+			w.lost = withDetour(w.lost, detour{key: key, from: from.Key, to: to.Key, differs: mentions(&to.settings, key)})
 		}
 	}
 }
