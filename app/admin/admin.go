@@ -265,6 +265,7 @@ func New(cfg Config, src Dependencies, log zerolog.Logger) (*Server, error) {
 		ConnState:         s.fresh.note,
 		ErrorLog:          connectionLog(log),
 	}
+	s.http.RegisterOnShutdown(s.fresh.close)
 	return s, nil
 }
 

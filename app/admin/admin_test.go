@@ -357,6 +357,20 @@ func TestStopServesFirstRequest(t *testing.T) {
 	})
 }
 
+func TestStopLeavesSilentConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newFixture(t, Config{})
+		_, server := net.Pipe()
+		s.listener = &oneConn{conn: server, closed: make(chan struct{})}
+		ctx, stop := context.WithTimeout(t.Context(), time.Second)
+		defer stop()
+		err := s.Run(ctx)
+		if end, _ := ctx.Deadline(); err != nil || time.Since(end) > 2*firstRequestWait {
+			t.Errorf("the stop took %v: %v", time.Since(end), err)
+		}
+	})
+}
+
 // oneConn is a listener with one connection.
 type oneConn struct {
 	net.Listener

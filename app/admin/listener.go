@@ -114,3 +114,10 @@ func (f *freshConns) await() {
 		}
 	}
 }
+
+// close is for the beginning of a shutdown, which serves no request of theirs any more, but would wait for them.
+func (f *freshConns) close() {
+	for c := range f.all.Range {
+		c.(net.Conn).Close()
+	}
+}
