@@ -10,11 +10,11 @@ import (
 
 // ExplainRequest describes a request to explain.
 type ExplainRequest struct {
-	Method   string      `json:"method"`
-	URL      string      `json:"url"`                // http://HOST/PATH, or /PATH with a Host header
-	Headers  [][2]string `json:"fields,omitempty"`   // header names and values
-	Listener string      `json:"listener,omitempty"` // name; empty: by the scheme and port of the URL
-	Client   string      `json:"client,omitempty"`   // address of the client; empty: 127.0.0.1
+	Method   string      `json:"method" openapi:"optional"` // empty: GET
+	URL      string      `json:"url"`                       // http://HOST/PATH, or /PATH with a Host header
+	Headers  [][2]string `json:"fields,omitempty"`          // header names and values
+	Listener string      `json:"listener,omitempty"`        // name; empty: by the scheme and port of the URL
+	Client   string      `json:"client,omitempty"`          // address of the client; empty: 127.0.0.1
 }
 
 // Explanation says how Jetway would handle a request, and why.

@@ -126,7 +126,7 @@ func (s *Server) figureRoutes() []route {
 				order.QueryParam[string]("tenants", "only these tenants, with commas between them")}},
 		{method: "GET", path: usagePath, forTenants: true, forOneTenant: s.ownUsage, summary: "what each tenant has used of each service, on all load balancers", handle: s.usage, response: UsageReport{},
 			query: []parameter{order.QueryParam[string]("from", "a month, a day or a time; default: this month"), order.QueryParam[string]("to", "a month or a day, which is included, or a time; default: now"),
-				order.QueryParam[string]("tenant", "only this tenant; empty: all"), order.QueryParam[string]("records", "also return the records")}},
+				order.QueryParam[string]("tenant", "only this tenant; empty: all"), order.QueryParam[bool]("records", "also return the records")}},
 		{method: "GET", path: "/api/v1/advice", summary: "which tenants use how much of which domain, and moves that would even it out", handle: s.advice, response: Advice{}},
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"jetway/app/order"
 )
 
 // openAPI returns the description of this API.
@@ -38,7 +40,8 @@ func (s *Server) OpenAPIDocument() map[string]any {
 		"openapi": "3.1.0",
 		"info": map[string]any{"title": "Jetway admin API", "version": "1",
 			"description": "Every JSON response has schema_version. Fields may be added within a version, but no field changes its meaning. " +
-				"x-access says who may use an operation: everybody, every user of this machine, or only operators. x-scopes has the scopes of the tokens that may."},
+				"x-access says who may use an operation: everybody, every user of this machine, or only operators. x-scopes has the scopes of the tokens that may. " +
+				"At admin.host, all but /api/v1/whoami needs a token, and /api/v1/health one with the scope all or read."},
 		"paths":    paths,
 		"security": []any{map[string]any{}, map[string]any{"token": []string{}}},
 		"components": map[string]any{
@@ -86,15 +89,26 @@ func (d *schemaCollector) operation(r *route) map[string]any {
 	if r.response != nil {
 		content["schema"] = d.schema(reflect.TypeOf(r.response))
 	}
+	success := func(description string) map[string]any {
+		contents := map[string]any{kind: content}
+		v := map[string]any{"description": description, "content": contents}
+		switch r.response.(type) {
+		case EventList:
+			contents["text/event-stream"] = map[string]any{"schema": d.schema(reflect.TypeFor[string]())}
+		case TenantView, order.TenantResult:
+			v["headers"] = map[string]any{"ETag": map[string]any{"description": "of a tenant in the store, for If-Match", "schema": d.schema(reflect.TypeFor[string]())}}
+		}
+		return v
+	}
 	responses := map[string]any{
-		"200":     map[string]any{"description": "success", "content": map[string]any{kind: content}},
+		"200":     success("success"),
 		"default": map[string]any{"$ref": "#/components/responses/failure"},
 	}
 	if r.path == "/ping" || r.path == "/ready" || r.path == "/api/v1/health" {
 		responses["503"] = map[string]any{"description": "not in this state", "content": map[string]any{kind: content}}
 	}
 	if r.creates {
-		responses["201"] = map[string]any{"description": "created", "content": map[string]any{kind: content}}
+		responses["201"] = success("created")
 	}
 	op := map[string]any{"operationId": r.operationID(), "summary": r.summary, "responses": responses}
 	var parameters []any
@@ -207,7 +221,7 @@ func (d *schemaCollector) object(t reflect.Type) map[string]any {
 				name = f.Name
 			}
 			properties[name] = d.schema(f.Type)
-			if !strings.Contains(options, "omitempty") && !strings.Contains(options, "omitzero") {
+			if !strings.Contains(options, "omitempty") && !strings.Contains(options, "omitzero") && f.Tag.Get("openapi") != "optional" {
 				required = append(required, name)
 			}
 		}
