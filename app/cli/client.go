@@ -53,7 +53,7 @@ func (o *outputFormat) Set(s string) error {
 func outputFlag(c *cobra.Command, into *outputFormat) {
 	*into = outputTable
 	c.Flags().VarP(into, "output", "o", "table or json")
-	c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp)) // it fails only without the flag
+	completeWith(c, "output", "table", "json")
 }
 
 // printJSON writes v as indented JSON.

@@ -26,6 +26,8 @@ func withRanking(c *cobra.Command, n *int, printBusiest func(*cobra.Command, *ad
 	var by, service string
 	var minutes int
 	c.Flags().StringVar(&by, "by", "", "show the figures of the last hour, which also have the refusals by quotas, states and allow_from, in this `order`: "+admin.RankOrders)
+	orders := strings.Split(strings.Replace(admin.RankOrders, " or", ",", 1), ", ")
+	completeWith(c, "by", orders...)
 	c.Flags().IntVar(&minutes, "minutes", 60, "with --by: how many `minutes` back")
 	c.Flags().StringVar(&service, "service", "", "with --by: only this `service`")
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -33,7 +35,7 @@ func withRanking(c *cobra.Command, n *int, printBusiest func(*cobra.Command, *ad
 			var v admin.TenantsOverview
 			return cl.callAndPrint(c, output, "GET", fmt.Sprintf("/api/v1/tenants?top=%d", *n), &v, func() error { return printBusiest(c, &v) })
 		}
-		if by != "" && !slices.Contains(strings.Split(strings.Replace(admin.RankOrders, " or", ",", 1), ", "), by) {
+		if by != "" && !slices.Contains(orders, by) {
 			return &usageError{fmt.Errorf("--by is %q, expected %s", by, admin.RankOrders), c.CommandPath()}
 		}
 		q := url.Values{"by": {cmp.Or(by, "requests")}, "top": {strconv.Itoa(*n)}, "minutes": {strconv.Itoa(minutes)}}

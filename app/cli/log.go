@@ -21,6 +21,8 @@ type logFlags struct{ format, level string }
 func (f *logFlags) add(c *cobra.Command) {
 	c.Flags().StringVar(&f.format, "log-format", "", "json or console (default: console on a terminal)")
 	c.Flags().StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
+	completeWith(c, "log-format", "json", "console")
+	completeWith(c, "log-level", "debug", "info", "warn", "error")
 }
 
 // logger returns a logger that writes to w, with the format and level of the

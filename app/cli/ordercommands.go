@@ -47,6 +47,9 @@ func orderCommand(spec order.Command) *cobra.Command {
 			c.Flags().Duration(flagName(p), 0, p.Usage())
 		case reflect.TypeFor[[]string]():
 			c.Flags().StringSlice(flagName(p), nil, p.Usage())
+		case reflect.TypeFor[order.Scope]():
+			c.Flags().String(flagName(p), "", p.Usage())
+			completeWith(c, flagName(p), string(order.ScopeAll), string(order.ScopeRead), string(order.ScopeTenants), string(order.ScopeOneTenant))
 		default:
 			c.Flags().String(flagName(p), "", p.Usage())
 		}

@@ -43,6 +43,7 @@ func placeFlags(c *cobra.Command) (set func(*tenant.Entry) error) {
 	state := stateFlag{of: c}
 	c.Flags().StringVar(&domain, "domain", "", "the `domain` that serves it, or one for each service, of which the first that fits counts; a file needs tenants.directory.domain_column")
 	c.Flags().Var(&state, "state", "active, read-only, maintenance or suspended; a file needs tenants.directory.state_column")
+	completeWith(c, "state", "active", "read-only", "maintenance", "suspended")
 	addSettingsFlag(c)
 	return func(e *tenant.Entry) error {
 		settings, err := changedSettings(c, e.Settings) // together they can be too many

@@ -34,6 +34,7 @@ DOMAIN is the one in the directory. --domain also follows moves and cutovers.`,
 		Example: "  jetway tenants list -o json\n  jetway tenants list --plan gold --search shop\n  jetway tenants list --suffering", Args: noArguments}
 	c.Flags().String("search", "", "only tenants with this `text` in their name; with a dot, also in an own host")
 	c.Flags().String("state", "", "only this `state`: active, read-only, maintenance, suspended, disabled or paused")
+	completeWith(c, "state", "active", "read-only", "maintenance", "suspended", "disabled", "paused")
 	c.Flags().String("plan", "", "only this `plan`; empty: only tenants without one")
 	c.Flags().String("domain", "", "only tenants that this `domain` serves")
 	c.Flags().Bool("suffering", false, "only tenants whose requests are refused, fail or are slow at a connected load balancer, with the reason")

@@ -51,6 +51,7 @@ CSV lacks long_work_seconds.`,
 	}
 	cl := clientFlags(c)
 	c.Flags().StringVarP(&output, "output", "o", "table", "`format`: table, json, csv or records")
+	completeWith(c, "output", "table", "json", "csv", "records")
 	c.Flags().String("from", "", "the first month or day, or a `time` such as 2026-03-01T00:00+01:00 (default: this month, or that of an earlier --to)")
 	c.Flags().String("to", "", "the last month or day, or the `time` of the end (default: now)")
 	c.Flags().String("tenant", "", "only the tenant that has this `name`, or has had it last")
