@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -241,12 +242,14 @@ func printRoute(say func(what, format string, args ...any), e *admin.Explanation
 		say("domain", "%s, %s%s", d.Name, cmp.Or(d.Rule, whyPlaced(d.PlacedBy, d.Range)), chosen)
 	}
 	if l := e.Limits; l != nil {
-		dry := ""
+		but := ""
 		if l.DryRun {
-			dry = ", not enforced (dry_run)"
+			but = ", not enforced (dry_run)"
+		} else if l.Result == "admitted" && e.Response != nil && e.Response.Status == http.StatusRequestEntityTooLarge {
+			but = ", except for its body"
 		}
 		say("limits", "%g requests per second (burst %d), %d in flight, bodies up to %d bytes (0: no limit): %s%s",
-			l.Rate, l.Burst, l.InFlight, l.Body, l.Result, dry)
+			l.Rate, l.Burst, l.InFlight, l.Body, l.Result, but)
 	}
 	for _, f := range e.Filters {
 		say("filter", "%s: %s", f.Key, f.About)

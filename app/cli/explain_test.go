@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -45,5 +47,20 @@ func TestExplainHidesHeadersOfLogin(t *testing.T) {
 	execute([]string{"explain", "GET", "http://a.example.com/", "-H", "X-Login: s3cret", "--offline", "-o", "json", "-c", file}, &out, &out)
 	if got := out.String(); strings.Contains(got, "s3cret") || !strings.Contains(got, "X-Login") {
 		t.Error(got)
+	}
+}
+
+func TestExplainLimitOfBody(t *testing.T) {
+	file := writeConf(t, strings.Replace(goodConf, "services:", "services:\n  defaults: {limits: {body: 10B}}", 1)+
+		"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
+	if err := os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte("acme,1\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for length, want := range map[string]string{"10": ": admitted\n", "11": ": admitted, except for its body\n"} {
+		var out bytes.Buffer
+		execute([]string{"explain", "POST", "http://a.example.com/?t=acme", "-H", "Content-Length: " + length, "--offline", "-c", file}, &out, &out)
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%s bytes: %s", length, &out)
+		}
 	}
 }
