@@ -123,6 +123,7 @@ func listTenants(c *cobra.Command, cl *client) ([]order.TenantRow, error) {
 		if err != nil {
 			return nil, err
 		}
+		warnIfFilesWait(c, cl.file)
 		return rowsOf(f.Entries, cl.ordersOfTenants(c)), nil
 	case d.Kind() == "none":
 		return nil, fmt.Errorf("%s has no tenant directory", cl.file)
@@ -135,6 +136,18 @@ func listTenants(c *cobra.Command, cl *client) ([]order.TenantRow, error) {
 		return page.Tenants, err
 	}
 	return cl.listedTenants(c)
+}
+
+// warnIfFilesWait says if the last reload of a running Jetway was refused or held.
+func warnIfFilesWait(c *cobra.Command, file string) {
+	cl := &client{file: file, fileGiven: true}
+	if cl.setUp(io.Discard) != nil {
+		return
+	}
+	var v admin.Overview
+	if _, err := cl.callJSON(c.Context(), http.MethodGet, "/api/v1/overview", &v); err == nil && (!v.LastReload.OK || v.LastReload.PendingChange != "") {
+		fmt.Fprintf(c.ErrOrStderr(), "%s has not loaded its changed files, so it can have other tenants; see jetway status (warning)\n", printable(v.Name))
+	}
 }
 
 // tenantFilters returns the parameters for the flags that choose tenants.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -35,4 +37,29 @@ func TestShowWhileDirectoryIsDown(t *testing.T) {
 	if code != 0 || strings.Contains(out.String(), "active") || !strings.Contains(errs.String(), "the directory is unavailable") {
 		t.Errorf("exit code %d: %s%s", code, &out, &errs)
 	}
+}
+
+// TestListWhileReloadWaits: the list is that of the file, which need not be in use.
+func TestListWhileReloadWaits(t *testing.T) {
+	f := func(lastReload string, warns bool) {
+		t.Helper()
+		var file atomic.Value
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprintf(w, `{"config_file": %q, "last_reload": %s}`, file.Load(), lastReload)
+		}))
+		defer s.Close()
+		conf := writeConf(t, strings.Replace(goodConf, "127.0.0.1:1", s.Listener.Addr().String(), 1)+"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
+		file.Store(conf)
+		if err := os.WriteFile(filepath.Join(filepath.Dir(conf), "tenants.csv"), []byte("acme,1\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var out, errs strings.Builder
+		code := execute([]string{"tenants", "list", "-c", conf}, &out, &errs)
+		if code != 0 || !strings.Contains(out.String(), "acme") || strings.Contains(errs.String(), "has not loaded") != warns {
+			t.Errorf("%s: exit code %d: %s%s", lastReload, code, &out, &errs)
+		}
+	}
+	f(`{"ok": true}`, false)
+	f(`{"ok": false}`, true)
+	f(`{"ok": true, "waiting": "it removes a domain"}`, true)
 }
