@@ -74,6 +74,18 @@ func TestRoles(t *testing.T) {
 	f(`{name: 'a', ok: true, active: true}, {name: 'b', state: 'stopping'}`, "a has the virtual address, b is stopping")
 }
 
+// TestTenantOfClosedService: the page of a tenant does not call it active while its service is in maintenance.
+func TestTenantOfClosedService(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := openScripts(t)
+	for tenant, want := range map[string]string{`{}`: "Active", `{domains: [{}]}`: "Active", `{domains: [{}, {service_closed: true}]}`: "Service closed"} {
+		if got := b.eval(`import('/trouble.js').then(m => m.statusOf(` + tenant + `).label)`); got != want {
+			t.Errorf("%s: got %q, want %q", tenant, got, want)
+		}
+	}
+}
+
 // TestOtherWords gives the scripts a recorded response of /api/v1/dashboard with its events. They decide the same if all
 // texts of problems, warnings and events are other words.
 func TestOtherWords(t *testing.T) {

@@ -44,11 +44,12 @@ export function verbOf(troubles, n = 1) {
   return n === 1 ? 'sends too much' : 'send too much';
 }
 
-// statusOf returns {tone, label, detail} for a tenant with the fields of the API: trouble, current_state and paused.
-export function statusOf({trouble, current_state: state, state_service: service, paused}) {
+// statusOf returns {tone, label, detail} for a tenant with the fields of the API: trouble, current_state, paused and domains.
+export function statusOf({trouble, current_state: state, state_service: service, paused, domains = []}) {
   if (trouble) return {tone: trouble.cannot_work ? 'bad' : 'warn', label: capital(reasonText(trouble.reason)), detail: effect(trouble)};
   if (paused) return {tone: 'busy', label: 'Paused', detail: 'Its requests wait'};
   if (STATES[state]) return {tone: STATES[state], label: capital(state === 'maintenance' ? 'in maintenance' : state), detail: service && 'In service ' + service};
+  if (domains.some(d => d.service_closed)) return {tone: 'busy', label: capital(REASONS.maintenance)};
   return {tone: 'good', label: 'Active'};
 }
 
