@@ -23,8 +23,9 @@ func checkCommand() *cobra.Command {
 and the tenants file, but no programs or sockets. For each host pattern it shows
 to which domain each tenant goes, and which tenants have no domain.
 For a file in /etc/jetway, the user of
-the service must be able to read all files. It prints problems to stderr, one
-per line:
+the service must be able to read all files. It does not read the hidden .edits
+files. It refuses a token file that all users can read, as they can after a
+"git clone". It prints problems to stderr, one per line:
 
   file:line:column: problem; what was expected
 
@@ -41,7 +42,8 @@ that would end; "jetway apply --dry-run" finds these two. It does not see the
 own hosts in a database or service.
 
 Exit codes: 0 the file is valid, 1 it is not, or more tenants would move than
---max-moved-tenants allows, 2 the command line is wrong.`,
+--max-moved-tenants allows, 2 the command line is wrong. Without --print and
+-o json, output that cannot be written does not change the code.`,
 		Example: `  jetway check
   jetway check -c new.conf -W
   jetway check --print > effective.conf

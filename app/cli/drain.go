@@ -21,8 +21,9 @@ If your load balancers are peers (section standby), run the command on one of
 them; the others follow. Without peers, run it on each load balancer; it keeps
 the drain across a restart.
 
-If two domains have a member with the same ID, use DOMAIN/ID. With --zone, it drains
-all members in a zone, also those that join later.`,
+Write an ID as "jetway members" shows it, also an IPv6 address. If two domains have
+a member with the same ID, use DOMAIN/ID. With --zone, it drains all members in a
+zone, also those that join later.`,
 		Example: `  jetway drain w1
   jetway drain as.shared.domain/w1
   jetway drain --zone eu-central-1a`,

@@ -40,6 +40,10 @@ the secret. It does ask the service of forward_auth. The request has no client
 certificate. For a paused tenant, the result is that after the pause, but
 without the new domain of a cutover.
 
+Under a filter, "it responds" means that Jetway responds itself. The result lacks
+the target of a redirect to HTTPS, the Retry-After of a login service, and any
+wait for a connection to a member.
+
 The running Jetway decides as for a real request. With --offline the decision
 uses only the configuration file: it knows only static members and does not
 check their health. It still queries the tenant directory.`,

@@ -108,7 +108,8 @@ The ten commands of a first month:
   release start   Take the tenants to a new version, step by step
   tenants remove  Delete a tenant
 
-docs/guide.md walks through that month, including the backup.
+docs/guide.md walks through that month, including the backup. In the output of
+all commands, times without a zone are local.
 
 Exit codes: 0 success, 1 failure, 2 the command line is wrong or a second signal
 ended the process.`

@@ -92,7 +92,10 @@ because the members are busy.
 
 With --by, it shows the figures of the last hour on all load balancers, of any
 tenant: errors are responses with 5xx, latency is the 99th percentile, and time
-is the time at members. An ID that is a text is shown as its derived number.`,
+is the time at members. An ID that is a text is shown as its derived number.
+
+Outside the store, a renamed tenant keeps its former name here until its next
+request, even while it has an open WebSocket.`,
 		Example: "  jetway tenants top -n 50\n  jetway tenants top --by errors",
 		Args:    noArguments,
 	}
@@ -130,7 +133,11 @@ func tenantsShow() *cobra.Command {
 		Short: "Show one tenant and where its requests go",
 		Long: `Shows the ID and the plan of a tenant, its domain for each host, its quotas, and
 its figures of the last hour on all load balancers. The running Jetway looks up
-the tenant as it does for a request.`,
+the tenant as it does for a request.
+
+No note says that figures are missing if a peer has another ID for the name, or has
+been away since the start. The amounts of a quota are all shown as the tenant's
+own, even if some are those of its plan.`,
 		Example: "  jetway tenants show acme.com",
 		Args:    requireTenantName,
 	}, func(args []string) string { return tenantPath(args[0]) }, func(c *cobra.Command, v *admin.TenantView) error {

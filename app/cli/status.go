@@ -30,7 +30,8 @@ func statusCommand() *cobra.Command {
 If something is wrong, the first lines say what, the worst problem first. Each
 names the command that shows more.
 
-Times without a zone are local. An expired certificate can be named twice.`,
+Times without a zone are local. An expired certificate can be named twice.
+So can a peer that has been away since the start: by its address and by its name.`,
 		Example: `  jetway status
   jetway status --admin 127.0.0.1:9281 -o json`,
 		Args: noArguments,

@@ -42,7 +42,8 @@ it is a CSV file. They keep its form and comments. Jetway need not run for this.
 If it runs, it uses a change within two seconds. "jetway apply" copies the file
 to the other load balancers. They fail if another program changes the file
 meanwhile, but one that saves later can undo them. A missing file counts as new.
-An edit prints no JSON.
+An edit prints no JSON. Run it as root or as the user of Jetway: otherwise the file
+gets another owner, and Jetway may be unable to read it.
 
 Exit codes: 0 success, 1 failure, 2 the command line is wrong.`
 	c.Example = "  jetway tenants top\n  jetway tenants add acme.com"
@@ -354,7 +355,7 @@ func tenantsAdd() *cobra.Command {
 	var plan string
 	var hosts []string
 	var inactive bool
-	c := &cobra.Command{Use: "add NAME", Short: "Add a tenant", Long: "Adds a tenant and prints its id: the next free one, unless one is given. With peers\nor sites, it is one that no other load balancer gives out. It can be in the\ntenant_range of any domain.\n\nA name whose line an editor has removed can get its id back. An id is remembered\nonly once Jetway has loaded the file. A script that holds the file open must\nopen it again after this command, which replaces it.\n\nIf an editor has renamed a tenant, its tokens and certificates count for the next\none with the old name, unless you first send DELETE /api/v1/tenants/OLD-NAME.\n\nWithout acme, an own host needs a certificate file; nothing warns if none fits.\nIts target can be any service without allow_from or listeners, so do not let\ncustomers choose that.",
+	c := &cobra.Command{Use: "add NAME", Short: "Add a tenant", Long: "Adds a tenant and prints its id: the next free one, unless one is given. With peers\nor sites, it is one that no other load balancer gives out. It can be in the\ntenant_range of any domain.\n\nA name whose line an editor has removed can get its id back, but without --id\nonly if that is the next free one. An id is remembered only once Jetway has\nloaded the file. A script that holds the file open must open it again after\nthis command, which replaces it.\n\nIf an editor has renamed a tenant, its tokens and certificates count for the next\none with the old name, unless you first send DELETE /api/v1/tenants/OLD-NAME.\n\nWithout acme, an own host needs a certificate file; nothing warns if none fits.\nIts target can be any service without allow_from or listeners, so do not let\ncustomers choose that.",
 		Example: "  jetway tenants add acme.com\n  jetway tenants add acme.com --id 42 --plan gold --hosts www.acme.com=shop.example.com"}
 	c.Flags().Int64Var(&id, "id", 0, "`number` of the tenant; 0: the next free one")
 	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")

@@ -236,7 +236,7 @@ func tenantsKeyList() *cobra.Command {
 	var file string
 	var output outputFormat
 	c := &cobra.Command{Use: "list [TENANT]", Short: "Show the keys, without their secrets", Args: optionalName,
-		Long: "Shows the keys of the store or the keys file; as JSON, one per line. The ID of\na key is the beginning of its SHA-256. A key that has ended does not work, even if\nan older file lists it.", Example: "  jetway tenants key list acme.com"}
+		Long: "Shows the keys of the store or the keys file; as JSON, one per line. The ID of\na key is the beginning of its SHA-256. A key that has ended does not work, even if\nan older file lists it. Neither this list nor \"jetway check\" marks such a key.", Example: "  jetway tenants key list acme.com"}
 	configFlag(c, &file)
 	outputFlag(c, &output)
 	c.RunE = func(c *cobra.Command, args []string) error {

@@ -25,6 +25,7 @@ stay. A later tenant with its name inherits only what the configuration has for
 this name, such as a plan or a password.
 
 In a CSV file its line stays as a comment, so that no other tenant gets its ID.
+There and in the store, success is silent, apart from notes and removed keys.
 If Jetway does not run, it deletes the rest at its start, unless older files have
 brought the tenant and its keys back by then. From a YAML file, a database or a
 service, remove the tenant first; then Jetway must run. The name counts as this
