@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -38,6 +39,10 @@ nothing. For a token or key in a header or cookie it shows each check, but never
 the secret. It does ask the service of forward_auth. The request has no client
 certificate. For a paused tenant, the result is that after the pause, but
 without the new domain of a cutover.
+
+Under a filter, "it responds" means that Jetway responds itself. The result lacks
+the target of a redirect to HTTPS, the Retry-After of a login service, and any
+wait for a connection to a member.
 
 The running Jetway decides as for a real request. With --offline the decision
 uses only the configuration file: it knows only static members and does not
@@ -241,12 +246,14 @@ func printRoute(say func(what, format string, args ...any), e *admin.Explanation
 		say("domain", "%s, %s%s", d.Name, cmp.Or(d.Rule, whyPlaced(d.PlacedBy, d.Range)), chosen)
 	}
 	if l := e.Limits; l != nil {
-		dry := ""
+		but := ""
 		if l.DryRun {
-			dry = ", not enforced (dry_run)"
+			but = ", not enforced (dry_run)"
+		} else if l.Result == "admitted" && e.Response != nil && e.Response.Status == http.StatusRequestEntityTooLarge {
+			but = ", except for its body"
 		}
 		say("limits", "%g requests per second (burst %d), %d in flight, bodies up to %d bytes (0: no limit): %s%s",
-			l.Rate, l.Burst, l.InFlight, l.Body, l.Result, dry)
+			l.Rate, l.Burst, l.InFlight, l.Body, l.Result, but)
 	}
 	for _, f := range e.Filters {
 		say("filter", "%s: %s", f.Key, f.About)

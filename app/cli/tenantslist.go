@@ -34,6 +34,7 @@ DOMAIN is the one in the directory. --domain also follows moves and cutovers.`,
 		Example: "  jetway tenants list -o json\n  jetway tenants list --plan gold --search shop\n  jetway tenants list --suffering", Args: noArguments}
 	c.Flags().String("search", "", "only tenants with this `text` in their name; with a dot, also in an own host")
 	c.Flags().String("state", "", "only this `state`: active, read-only, maintenance, suspended, disabled or paused")
+	completeWith(c, "state", "active", "read-only", "maintenance", "suspended", "disabled", "paused")
 	c.Flags().String("plan", "", "only this `plan`; empty: only tenants without one")
 	c.Flags().String("domain", "", "only tenants that this `domain` serves")
 	c.Flags().Bool("suffering", false, "only tenants whose requests are refused, fail or are slow at a connected load balancer, with the reason")
@@ -122,6 +123,7 @@ func listTenants(c *cobra.Command, cl *client) ([]order.TenantRow, error) {
 		if err != nil {
 			return nil, err
 		}
+		warnIfFilesWait(c, cl.file)
 		return rowsOf(f.Entries, cl.ordersOfTenants(c)), nil
 	case d.Kind() == "none":
 		return nil, fmt.Errorf("%s has no tenant directory", cl.file)
@@ -134,6 +136,18 @@ func listTenants(c *cobra.Command, cl *client) ([]order.TenantRow, error) {
 		return page.Tenants, err
 	}
 	return cl.listedTenants(c)
+}
+
+// warnIfFilesWait says if the last reload of a running Jetway was refused or held.
+func warnIfFilesWait(c *cobra.Command, file string) {
+	cl := &client{file: file, fileGiven: true}
+	if cl.setUp(io.Discard) != nil {
+		return
+	}
+	var v admin.Overview
+	if _, err := cl.callJSON(c.Context(), http.MethodGet, "/api/v1/overview", &v); err == nil && (!v.LastReload.OK || v.LastReload.PendingChange != "") {
+		fmt.Fprintf(c.ErrOrStderr(), "%s has not loaded its changed files, so it can have other tenants; see jetway status (warning)\n", printable(v.Name))
+	}
 }
 
 // tenantFilters returns the parameters for the flags that choose tenants.
