@@ -569,4 +569,9 @@ func TestLogsHaveNoTokenOfAURL(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
+	s := newFixture(t, Config{})
+	s.do(request("POST", "/api/v1/members/"+key+"/drain"))
+	if log := s.log.String(); strings.Contains(log, key) || !strings.Contains(log, `"path":"/api/v1/members/jw_.../drain"`) {
+		t.Errorf("the log is %s", log)
+	}
 }
