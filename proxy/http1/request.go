@@ -211,6 +211,9 @@ func (r *Request) checkFields() Error {
 		case kindHost:
 			hosts++
 			r.RawHost = f.Value
+			if last := f.Line[len(f.Line)-len(" \r\n")]; last == ' ' || last == '\t' { // some members take it for a part of the name
+				f.Line = AppendField(nil, string(f.Name), f.Value)
+			}
 		case kindUpgrade:
 			websocket = websocket || EqualFold(f.Value, "websocket")
 			f.Drop = true

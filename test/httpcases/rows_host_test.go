@@ -18,6 +18,8 @@ func hostRows() []row {
 		bad("T03a", "second Host folded away", G("X-A: b", " Host: t2.lb.test")),
 		bad("T04", "empty Host", raw("GET / HTTP/1.1", "Host:")),
 		bad("T04a", "Host of white space", raw("GET / HTTP/1.1", "Host: \t ")),
+		goodAs("T04b", "space after Host", host("t1.lb.test "), same(host("t1.lb.test"))),
+		goodAs("T04c", "tab after Host", host("t1.lb.test:8080\t"), same(host("t1.lb.test:8080"))),
 		bad("T05", "list of Hosts", host("t1.lb.test, t2.lb.test")),
 		bad("T06", "two Hosts and a space", host("t1.lb.test t2.lb.test")),
 		bad("T07", "userinfo", host("t1@t2.lb.test")),
