@@ -77,10 +77,15 @@ func (x *exchange) writeOwnHead(f fault, keep bool) (body []byte) {
 	case r.head.HTTP10:
 		b = append(b, "Connection: keep-alive\r\n"...)
 	}
-	if x.response.out = append(b, "\r\n"...); string(r.head.Method) == "HEAD" || !hasBody(x.response.status) {
+	if x.response.out = append(b, "\r\n"...); r.isHead() || !hasBody(x.response.status) {
 		return nil
 	}
 	return body
+}
+
+// isHead reports whether the method is HEAD, also if the request was refused before it was parsed.
+func (r *request) isHead() bool {
+	return string(r.head.Method) == "HEAD" || r.head.Method == nil && bytes.HasPrefix(r.sentHead, []byte("HEAD "))
 }
 
 // hasBody reports whether a final response with this status has a body.
