@@ -76,6 +76,29 @@ func TestHTTP2StaysInHandover(t *testing.T) {
 	f(func(s *Server) { go s.LeaveClients(t.Context(), func() {}) })
 }
 
+// TestIdleHTTP2LeavesInUpgrade: some clients fail a request that is followed by a GOAWAY, so it must not wait for one.
+func TestIdleHTTP2LeavesInUpgrade(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	host, port, _ := net.SplitHostPort(startMember(t, echoMember(plainAnswer)))
+	n, _ := net.LookupPort("tcp", port)
+	p := startCluster(t, func(c *Config) { c.Listeners[0].HTTP2 = HTTP2Always }, balancer.ClusterConfig{},
+		[]balancer.Member{{ID: "m", Domain: "d", Host: host, HTTP: uint16(n), Weight: 1}})
+	c := harness.DialHTTP2(t, p.address, "")
+	c.Get(1, "a.test", "/")
+	if _, err := c.Await(1, nil); err != nil {
+		t.Fatal(err)
+	}
+	harness.Eventually(t, "no timer will wake the connection", func() (sleeps bool) {
+		p.conns.each(func(c *clientConn) { sleeps = c.hadRequest.Load() && c.estimatedMemory.Load() == connMemory })
+		return sleeps
+	})
+	go p.LeaveClients(t.Context(), func() {})
+	if codes := c.AwaitEnd(); len(codes) != 2 || codes[0] != http2.ErrCodeNo || codes[1] != http2.ErrCodeNo {
+		t.Errorf("it ends with %v, want two steps", codes)
+	}
+}
+
 // TestUnreadResponse: the memory of a long response is counted before the client reads it.
 func TestUnreadResponse(t *testing.T) {
 	s := &Server{}
