@@ -83,7 +83,7 @@ type ListenerConfig struct {
 	// say that the client uses TLS, if it has TCP addresses. `trusted_proxies` then applies to that address, and not to the sender. Without this key, such a header gets 400
 	ProxyProtocol bool `key:"proxy_protocol"`
 	// clients that may use HTTP/2: `tls`: those with TLS; `always`: also those without TLS that begin with HTTP/2, such as
-	// gRPC clients; `never`: none. Members get their header names in lower case, and a GET that only a later frame ends with an empty chunked body
+	// gRPC clients; `never`: none. Members get their header names in lower case, and a GET that only a later frame ends with an empty chunked body. If a response ends before its upload, Jetway resets the stream 250 ms later; Java 17, httpx and rarely curl 7.88 can then hang. Control characters in a member's header stay, so curl refuses that response
 	HTTP2 HTTP2Mode `key:"http2" words:"tls,always,never" default:"tls"`
 	// also offer [HTTP/3](https.md#http3), on the same port with UDP; needs tls. A connection stalls if the MTU of its path falls
 	HTTP3 bool `key:"http3"`
@@ -142,7 +142,7 @@ type Timeouts struct {
 	// to connect to a member
 	Connect time.Duration `key:"connect" default:"1s" min:"1ms"`
 	// from the end of the request, of which the kernel can still hold megabytes, to the response headers; gRPC calls can wait for upgrade_idle; `102 Processing` does not extend it.
-	// A client with `Connection: close` that leaves within about 350 ms counts as still waiting
+	// A client with `Connection: close` that leaves within about 350 ms counts as still waiting. Any other that closes its sending side counts as gone
 	ResponseHeader time.Duration `key:"response_header" default:"60s"`
 	// without progress of a response body; a client must read about 200 KiB in this time, or it counts as gone. A requested key update of TLS 1.3
 	// breaks a connection to which Jetway has written nothing for this long, or for a minute at a member
@@ -155,7 +155,7 @@ type Timeouts struct {
 	// and an idle one whose client can still send ends with `body_timeout`. Whenever Jetway ends a WebSocket, it sends no close frame
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
 	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade.
-	// A stop closes idle connections at once, so take Jetway out of a load balancer in front first. In an upgrade they stay for this time (not at `admin.address`), and a request
+	// A stop closes idle connections at once, so take Jetway out of a load balancer in front first; a new one has about a second to begin its request. In an upgrade they stay for this time (not at `admin.address`), and a request
 	// that begins on one gets it again. A request that is cut off gets no response, so a client such as curl can repeat it. Let a supervisor wait longer than this; supervisord's default is 10 s
 	Drain time.Duration `key:"drain" default:"30s"`
 }
@@ -175,7 +175,7 @@ type Limits struct {
 	UploadsPerSource int `key:"uploads_per_source" default:"50"`
 	// Jetway closes a client connection after this many requests; 0: no limit
 	RequestsPerConnection int `key:"requests_per_connection"`
-	// largest number of requests at a time on one connection with HTTP/2 or HTTP/3; a gRPC client with more calls waits until one ends
+	// largest number of requests at a time on one connection with HTTP/2 or HTTP/3; a gRPC client with more calls waits until one ends. If memory is short, one slow stream can close its whole HTTP/2 connection
 	StreamsPerConnection int `key:"streams_per_connection" default:"128" min:"1" max:"10000"`
 	// largest number of upgraded connections (WebSocket); 0: no limit
 	Upgrades int `key:"upgrades"`

@@ -21,7 +21,7 @@ type Rule struct {
 	Cookie string `key:"cookie,optional"`
 	// name of a query parameter; used only if no other rule finds a name
 	Query string `key:"query,optional"`
-	// a claim of a verified [token](credentials.md#tokens)
+	// a claim of a verified [token](credentials.md#tokens); one with padding (`=`) gets 401
 	JWT *JWT `key:"jwt"`
 	// an [API key](credentials.md#api-keys) that the directory knows
 	APIKey *APIKey `key:"api_key"`

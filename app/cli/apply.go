@@ -52,6 +52,7 @@ changes. Of two commands at the same time, one or both fail; run yours again.
 If a command such as "jetway tenants add" has changed the file of a load balancer,
 and the new file lacks that change, nothing changes either, unless you add --force.
 A load balancer without others notes only removals and new API keys for this.
+While its configuration is invalid, it can still name a key that an editor has deleted.
 
 A tenants file that waits because it may be damaged, or renames a tenant or a guarding
 plan of the configuration, needs "jetway reload" first. Other large changes pass

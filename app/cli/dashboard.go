@@ -23,7 +23,9 @@ This login can change nothing. At admin.host, the dashboard needs a token instea
 A proxy that puts admin.address below a path must add that path to the cookie.
 One with its own login must not pass its Authorization header on.
 It must send the Host of admin.address, and speak HTTPS to browsers, or logins
-fail. From this machine, its clients can read all that needs no token here.`,
+fail. From this machine, its clients can read all that needs no token here.
+
+While a service is in maintenance, only a tenant's own page says so, not the list.`,
 		Example: "  jetway dashboard",
 		Args:    noArguments,
 	}

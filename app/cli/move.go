@@ -43,7 +43,8 @@ moves the tenant and resumes it. If COMMAND fails, the tenant resumes where it w
 COMMAND gets JETWAY_TENANT, JETWAY_FROM and JETWAY_TO. After a plain move to that
 domain, the warning that it has served the tenant comes only after COMMAND, and
 never for a move of another site. Once your file has ended a cutover, an older
-copy of it sends the tenant back.
+copy of it sends the tenant back. A place that you set for only a moment may not
+end it.
 
 Without a tenant, it shows the progress of all moves.`,
 		Example: `  jetway move acme.com --to acme --dry-run

@@ -55,7 +55,8 @@ No tenant goes back.`, "  jetway release advance shop\n  jetway release advance 
 		releaseOrder("finish", "Give the new domain all tenants of the old one", `Gives the new domain all tenants of the old one. Afterwards, move its members
 to the old domain in the configuration, and remove the new domain. With gossip,
 first run new members in both domains and stop the old version: the new domain
-gets the requests until a reload removes it.`, "  jetway release finish shop", func(*pflag.FlagSet) {}),
+gets the requests until a reload removes it. If you only remove it, its tenants
+return to the old version without a warning.`, "  jetway release finish shop", func(*pflag.FlagSet) {}),
 		releaseStatus())
 	c.Long = `Takes the tenants of a service from one domain to another one, which has a new
 version. A tenant never sees both versions in turn, unless it has a session at

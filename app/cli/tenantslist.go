@@ -30,7 +30,8 @@ meet; as JSON, one per line. It reads a tenants file or the store, also while
 Jetway does not run. With any other directory, or with --admin, it shows the
 tenants that the running Jetway knows. A filter needs the running Jetway.
 If the state differs between services, the strictest counts, also for --state.
-DOMAIN is the one in the directory. --domain also follows moves and cutovers.`,
+DOMAIN is the one in the directory. --domain also follows moves and cutovers.
+Until shortly after a partition, an own host can show at the tenant that has lost it.`,
 		Example: "  jetway tenants list -o json\n  jetway tenants list --plan gold --search shop\n  jetway tenants list --suffering", Args: noArguments}
 	c.Flags().String("search", "", "only tenants with this `text` in their name; with a dot, also in an own host")
 	c.Flags().String("state", "", "only this `state`: active, read-only, maintenance, suspended, disabled or paused")

@@ -29,6 +29,8 @@ If the new program does not work, or if the configuration has a mistake, nothing
 changes, and the command shows the reason. A large change of the configuration that
 waits for "jetway reload" takes effect, so look at "jetway status" first. A tenants
 file that waits makes the command fail.
+Orders and tokens of a tenant that 0.3.0 has removed stay listed until
+"jetway tenants remove NAME --id ID".
 
 With --if-needed, Jetway only reloads its configuration if that is enough. So no
 WebSocket ends. Like "jetway reload", this applies all that waits.`,

@@ -59,7 +59,7 @@ type Config struct {
 
 	// the Serf gossip pool in which members announce themselves; if missing: no gossip
 	Gossip *gossip.Config `key:"membership.gossip,restart"`
-	// where members come from; you can combine all sources
+	// where members come from; you can combine all sources. The same address and port from two of them is one member of its domain, with the first one's ID and values, and either can drain it unless it needs another signature
 	Sources sources `key:"membership"`
 	// how Jetway resolves the names in join, static, exec and dns_records. A host name that DNS no longer has keeps its last addresses, even if
 	// another server gets them; so use `dns_records` where addresses are soon used again, as in Docker
@@ -99,7 +99,7 @@ type Config struct {
 	Compatibility compat.Release `key:"loadbalancer.compatibility,restart,optional" is:"release"`
 	// addresses for clients
 	_ struct{} `key:"loadbalancer.listeners"` // in Proxy; here it has its place in the file
-	// Jetway gets certificates for all hosts by itself and renews them (ACME), see [certificates](https.md#automatic-certificates); if missing: only those
+	// Jetway gets certificates for all hosts by itself and renews them (ACME), see [certificates](https.md#automatic-certificates). Peers that are cut off from each other can both order the same one; if missing: only those
 	// of listeners
 	ACME *certificate.Config `key:"loadbalancer.acme"`
 	// DNS servers for the [hosts of tenants](hosts.md) and the records of `acme`; empty: those of the system
@@ -127,7 +127,7 @@ type Config struct {
 	ApplyLargeChanges bool `key:"loadbalancer.apply_large_changes"`
 	// time between two decisions of the scaling policy wso2
 	ScalingInterval time.Duration `key:"loadbalancer.autoscaler_task_interval" default:"60s" min:"1s" max:"1h"`
-	// how long a new member may take to join; after that, Jetway stops it
+	// how long a new member may take to join; after that, Jetway stops it. One that ends within a second after it has joined, as in a reboot, can count as a failed start
 	MemberStartupDelay time.Duration `key:"loadbalancer.server_startup_delay" default:"10m" min:"1ms"`
 	// automatic scaling of clusters, see [autoscaling](autoscaling.md)
 	Autoscale autoscale.Config `key:"loadbalancer.autoscale"` // the clusters that are scaled automatically
@@ -170,7 +170,7 @@ type Tenants struct {
 	tenant.Config `key:",inline"`
 	// where tenant IDs come from: one of store, file, sql and http; if missing: all tenants are unknown. To change to a database or service with other tenants, stop all load balancers first: peers and upgrades pass cached tenants on
 	Directory directory.Config `key:"directory"` // without the content of secret files, see Config.TenantDirectoryWithSecrets
-	// how Jetway checks the [hosts that tenants bring](hosts.md)
+	// how Jetway checks the [hosts that tenants bring](hosts.md). If a stale target names another tenant, the host gets 400 `ambiguous_tenant`. `jetway check` does not warn of a target that no service has, or whose service has `identify: []`
 	OwnHosts hosts.Config `key:"own_hosts"`
 	// limits by plan; the directory or this file assigns plans to tenants
 	_ struct{} `key:"plans"`

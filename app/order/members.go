@@ -252,7 +252,7 @@ func weights() Kind {
 		},
 		Tidy: followAddresses(Weights),
 		Ops: memberOps("weight", "set the weight of a member, or restore the announced one", func(c *Call, in *struct {
-			Weight string `query:"weight" doc:"1 to 1000; 0: the announced weight"`
+			Weight string `query:"weight" doc:"1 to 1000, in JSON as a text; 0: the announced weight"`
 			ofMember
 		}) (*MembersResponse, error) {
 			weight, err := strconv.Atoi(in.Weight)

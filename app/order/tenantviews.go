@@ -173,7 +173,8 @@ is down, gives the state to its name. Run "jetway tenants refresh" before a rena
 or the state stays with the name.
 
 A state counts only for requests in which the service finds the tenant. Lists
-show the state for all services, even if each service has its own.`,
+show the state for all services, even if each service has its own. The first line of
+the output shows only the order; a note says if the directory is stricter.`,
 			Example: "  jetway tenants state acme suspended --status 402 --message \"Please pay your invoice.\"\n  jetway tenants state acme active",
 			Check: func(args []string) error {
 				if len(args) != 2 || args[1] == "" {
@@ -225,7 +226,10 @@ Orders follow a rename about 5 seconds after Jetway has looked up both names. Un
 then, they also count for the next tenant with the old one.
 
 Replace a tenants file by renaming a whole one. If you move the old one away
-and then write a new one, any order can load the first half of that.`,
+and then write a new one, any order can load the first half of that.
+
+With SQL or HTTP, a refresh takes longer the more tenants are cached. If a name has
+gone to another tenant there, even the dry run of an order for it refreshes it.`,
 			Example: "  jetway tenants refresh acme"},
 		{Below: "tenants orders", Use: "keep NAME", Op: keep, Args: name, Check: CheckTenantName, Print: is("keeps its orders"),
 			Short:   "Say that a tenant with another ID is still the same one",

@@ -377,7 +377,10 @@ hash, so nothing can show it again. It allows:
   --scope all       everything
   --scope read      all that changes nothing
   --scope tenants   to read and change tenants, their hosts and keys
-  --tenant NAME     to read the state and usage of this tenant`,
+  --tenant NAME     to read the state and usage of this tenant
+
+After a rename, the old name gets 403. Such a token finds the new one only in
+/api/v1/usage, once the tenant has had a request.`,
 			Example: "  (umask 077; jetway tokens create signup --scope tenants > signup.token)\n  jetway tokens create acme-usage --tenant acme",
 			Print:   func(r Response) []string { return []string{r.(*NewToken).Secret} }},
 		{Below: "tokens", Use: "list", Op: list, Short: "List the tokens",

@@ -37,7 +37,7 @@ type Config struct {
 	// always log requests that take at least this long, regardless of sample and min_status; requests with status 500
 	// or higher are also always logged; 0s: off
 	Slow time.Duration `key:"slow"`
-	// false: do not log the part after `?`, where clients can put secrets such as an API key
+	// false: do not log the part after `?`, where clients can put secrets such as an API key. Of a path, only `;jsessionid=` is hidden
 	HideQuery       bool `key:"query" words:"true,false"`
 	Compatibility   compat.Release
 	TokenParameters []string // their values are never logged

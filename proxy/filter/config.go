@@ -37,7 +37,7 @@ type Config struct {
 	BasicAuth *BasicAuth `key:"basic_auth" short:"file"`
 	// [a service](logins.md#forward-auth) decides about each request; a single value is the `url`
 	ForwardAuth *ForwardAuth `key:"forward_auth" short:"url"`
-	// `true` [stores responses](cache.md) that members allow a shared cache to store, unless `response_headers` forbids it; a cache in a member, such as Varnish, needs `Vary: X-Tenant-Name` from the application if the URL names no tenant; any 304 renews a stored response, whatever its ETag; a zstd body of several frames can count as unreadable; a client that accepts an encoding gets it, whatever its weight; a resumed download of a file that the member has precompressed gets plain bytes unless the member compares `If-Range`; a single value stands for ttl
+	// `true` [stores responses](cache.md) that members allow a shared cache to store, unless `response_headers` forbids it; a cache in a member, such as Varnish, needs `Vary: X-Tenant-Name` from the application if the URL names no tenant; any 304 renews a stored response, whatever its ETag; an empty `Vary` counts as none; a zstd body of several frames can count as unreadable; a client that accepts an encoding gets it, whatever its weight; a resumed download of a file that the member has precompressed gets plain bytes unless the member compares `If-Range`; a single value stands for ttl
 	Cache *Cache `key:"cache" short:"ttl"`
 	// `true` compresses the responses of members, see [compression](routing.md#compression). An ETag without quotes is dropped. With this, `cors` or a credential in a header such as `X-Api-Key`,
 	// members must repeat their `Vary` in a 304, because Jetway adds its own. Jetway marks ETags, and removes the mark from `If-Match` only where the same

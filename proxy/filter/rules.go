@@ -51,7 +51,7 @@ type Match struct {
 	Headers map[string]string `key:"headers,optional" is:"header conditions"`
 	// `NAME: value`; the query has all these parameters, with exactly these values
 	Query map[string]string `key:"query_params,optional" is:"query conditions"`
-	// like `headers`, with a regular expression that matches somewhere in the value
+	// like `headers`, with a regular expression that matches somewhere in the value. `jetway check` tries a guard for `Host` only on samples, so it can miss that own hosts stay open
 	HeaderRegexes map[string]string `key:"headers_regex,optional" is:"header patterns"`
 	// like `query_params`, with a regular expression that matches somewhere in the decoded value
 	QueryRegexes map[string]string `key:"query_params_regex,optional" is:"query patterns"`

@@ -143,7 +143,7 @@ type Config struct {
 	Exec *ExecConfig `key:"exec"`
 	// the pods of a Deployment, see [Kubernetes](kubernetes.md#start-and-stop-pods-by-load)
 	Kubernetes *KubernetesConfig `key:"kubernetes"`
-	// processes on this machine; they continue when Jetway restarts (Linux only)
+	// processes on this machine; they continue when Jetway restarts (Linux only). After a restore of the state folder, end those yourself that have started since the backup
 	Process *ProcessConfig `key:"process"`
 	// a service that gets orders as JSON by POST
 	Webhook *WebhookConfig `key:"webhook"`
