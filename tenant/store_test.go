@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 )
 
@@ -81,23 +82,20 @@ func TestStoreReadBesideWriters(t *testing.T) {
 	name := func(i int) string { return fmt.Sprintf("tenant%d", i) }
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
-	for range 2 {
+	var reads [2]atomic.Int64
+	for reader := range reads {
 		wg.Go(func() {
 			rnd := rand.New(rand.NewPCG(1, 2))
-			reads := 0
 			for {
 				select {
 				case <-stop:
-					if reads == 0 {
-						t.Error("nothing could be read")
-					}
 					return
 				default:
 				}
 				i := rnd.IntN(500)
 				f, until, there, ok := s.readWithoutLock(s.key(name(i)))
 				if ok && there {
-					reads++
+					reads[reader].Add(1)
 					// ID and time of an entry show to which tenant it belongs.
 					if int64(f.ID)%500 != int64(i) || until != int64(f.ID)*3 || f.Inactive != (f.ID%2 == 1) {
 						t.Errorf("%s is read as %+v until %d", name(i), f, until)
@@ -108,7 +106,11 @@ func TestStoreReadBesideWriters(t *testing.T) {
 		})
 	}
 	rnd := rand.New(rand.NewPCG(5, 6))
-	for range 50_000 {
+	for n := 0; n < 50_000 || reads[0].Load() == 0 || reads[1].Load() == 0; n++ { // a reader can begin late
+		if n == 50_000_000 {
+			t.Error("nothing could be read")
+			break
+		}
 		i := rnd.IntN(500)
 		k := s.key(name(i))
 		if rnd.IntN(4) == 0 {
