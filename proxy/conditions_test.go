@@ -49,7 +49,7 @@ func TestGuardReadsAnyParameter(t *testing.T) {
 	for _, others := range []string{"", strings.Repeat(`{headers: {X-V: "1"}, respond: 404}, `, 10)} { // so many have an index
 		s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [` + others + `
     {query_params: {my_action: delete}, basic_auth: users}, {query_params_regex: {export: "^all$"}, respond: 403}, {query_params: {plain: "1"}, respond: {status: 202}}]}`})
-		s.wantStatuses(map[string]string{"/?my_action=delete": "401", "/?my.action=delete": "401", "/?+my_action=delete": "401", "/?MY_action=d%65lete": "401", "/?my[action=delete": "401",
+		s.wantStatuses(map[string]string{"/?my_action=delete": "401", "/?my.action=delete": "401", "/?+my_action=delete": "401", "/?MY_action=d%65lete": "401", "/?my[action=delete": "401", "/??my_action=delete": "401",
 			"/?my_action[]=delete": "401", "/?a=1;my_action=delete": "401", "/?my_action=delete;a": "401", "/?my_action=x&my_action=delete": "401", "/?Export=all": "403",
 			"/?my_actions=delete": "200", "/?a=delete": "200", "/?my_action=deleted": "200", "/?plain=1": "202", "/?PLAIN=1": "200"})
 		s.want("GET /?my_action=x&my_action=delete"+password("ann", "secret"), "status 200")

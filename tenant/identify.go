@@ -17,9 +17,9 @@ type Rule struct {
 	Host string `key:"host,optional"`
 	// name of a header; accepted only from trusted_proxies, and removed from all other requests
 	Header string `key:"header,optional" is:"header field"`
-	// name of a cookie; accepted only from trusted_proxies
+	// name of a cookie; accepted only from trusted_proxies. A request gets 400 if a similar name, such as `Org.id` for `org_id`, has another tenant
 	Cookie string `key:"cookie,optional"`
-	// name of a query parameter; used only if no other rule finds a name
+	// name of a query parameter; used only if no other rule finds a name. Members can miss it after 1,000 others, or read an array for `org[x]`
 	Query string `key:"query,optional"`
 	// a claim of a verified [token](credentials.md#tokens); one with padding (`=`) gets 401
 	JWT *JWT `key:"jwt"`
@@ -352,7 +352,13 @@ func (r *rule) findField(f *Found, fields Fields) (found bool) {
 			found = true
 		}
 	}
-	return found
+	if r.cookie == nil {
+		return found
+	}
+	for v, next := fields.Field(name, 0); next >= 0; v, next = fields.Field(name, next) {
+		r.findSimilarCookies(f, v)
+	}
+	return found || f.ambiguous
 }
 
 // match tries the pattern at the beginning of path. It returns the segment with

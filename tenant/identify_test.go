@@ -85,7 +85,17 @@ func TestFind(t *testing.T) {
 	cookie(true, "?", "Cookie", "tenant=acme; tenant=t2")
 	cookie(true, "?", "Cookie", "tenant=acme", "Cookie", "tenant=t2")
 	cookie(true, "", "Cookie", "tenant=")
-	cookie(true, "-", "Cookie", "Tenant=acme") // cookie names have a case
+	for _, other := range []string{"Tenant=t2", "%74enant=t2", "tenant =t2", "tenant[]=t2", `TENANT="t2"`, "a=b tenant=t2", "a=b,tenant=t2,c=d"} {
+		cookie(true, "?", "Cookie", other) // none for some
+		cookie(true, "?", "Cookie", other+"; tenant=acme")
+		cookie(true, "?", "Cookie", "tenant=acme", "Cookie", other)
+		cookie(true, "t2", "Cookie", other+"; tenant=t2")
+	}
+	cookie(true, "?", "Cookie", "Tenant=t2%20; tenant=acme")
+	cookie(true, "acme", "Cookie", `last=/a?tenant=t2; prefs="tenant=t2&b=c"; tenants=t2; tenant=acme`)
+	for _, other := range []string{"org.id", "org id", "org[id"} { // PHP
+		f(Rule{Cookie: "org_id"}, Request{Fields: fields{"Cookie", other + "=t2; org_id=acme"}, Trusted: true}, "?")
+	}
 	cookie(true, "-", "Cookie", ";;tenant;")
 	cookie(false, "-", "Cookie", "tenant=acme")
 }
@@ -116,10 +126,10 @@ func TestFindInQuery(t *testing.T) {
 	f("tenant_id=a b", "")
 	f("", "-")
 	f("tenant_id", "-")
-	f("xtenant_id=t1&tenant_idx=t1&tenant_i=t1&tenant_id[name]=t1&tenant_id]=t1", "-")
+	f("xtenant_id=t1&tenant_idx=t1&tenant_i=t1&tenant_id[name]=t1&a[tenant_id]=t1&a?tenant_id=t1", "-")
 	f("TENANT_ID=&tenant_id[]", "-")
 	for _, other := range []string{"tenant_id", "%74enant_id", "tenant%5Fid", "TENANT_ID", "tenant.id", "tenant+id", "tenant%20id", "+tenant_id", "%20tenant_id", "tenant_id[]",
-		"tenant_id%5b%5D", "tenant_id[0]", "tenant_id[]x", "tenant_id%00x", "%u0074enant_id"} {
+		"tenant_id%5b%5D", "tenant_id[0]", "tenant_id[]x", "tenant_id%00x", "%u0074enant_id", "tenant[id", "[tenant_id]", "tenant_id]", "?tenant_id", "?tenant[id"} {
 		f("tenant_id=t1&"+other+"=t2", "?")
 		f(other+"=t2&tenant_id=t1", "?")
 		f("tenant_id=t1&a=b;"+other+"=t2", "?")
@@ -187,6 +197,10 @@ func TestResolveAllocatesNothing(t *testing.T) {
 	req := &Request{Host: []byte("www.example.org"), Path: []byte("/services/t/acme/echo"), Query: []byte("a=1"), Trusted: true, Fields: noFields{}}
 	if n := testing.AllocsPerRun(100, func() { r.Resolve(&found, r.defaultIdentifier, req) }); n != 0 || found.ID != 42 {
 		t.Fatalf("%v allocations, id %d", n, found.ID)
+	}
+	cookies := []byte("a=b c=d; Tenant=acme")
+	if n := testing.AllocsPerRun(100, func() { r.defaultIdentifier.rules[1].findSimilarCookies(&found, cookies) }); n != 0 {
+		t.Fatalf("%v allocations for cookies", n)
 	}
 	byQuery := mustIdentifier(t, Rule{Query: "tenant"})
 	req = &Request{Path: []byte("/"), Query: []byte("a=1&tenant=acme&tenant=ACME;b")}

@@ -1,8 +1,11 @@
 package tenant
 
-import "bytes"
+import (
+	"bytes"
+	"slices"
+)
 
-// This file finds the names that a member could take for that of a credential.
+// This file finds the names that a member could take for that of a credential, or of a rule that names the tenant.
 
 // SimilarName reports whether a framework could take the parameter or cookie called sent for name. Beside the spellings
 // of similarParameter, PHP reads "my[tok" as "my_tok", and Ruby and Node.js read "[tok]" as "tok".
@@ -18,7 +21,7 @@ func SimilarName(sent []byte, name string) bool {
 		switch sent = sent[width:]; {
 		case n == len(name) && c != ' ':
 			return c == ']' || c == 0
-		case n == len(name), n == 0 && (c == ' ' || c == '[' || c == ']'):
+		case n == len(name), n == 0 && (c == ' ' || c == '[' || c == ']' || c == '?'):
 		case foldParameterByte(c) == foldParameterByte(name[n]), c == '[' && foldParameterByte(name[n]) == '_':
 			n++
 		default:
@@ -26,6 +29,57 @@ func SimilarName(sent []byte, name string) bool {
 		}
 	}
 	return n == len(name)
+}
+
+// ReadCookieLeniently calls found with each name that a member could read in one cookie, and all after its "=", until that returns
+// false. Python also begins a cookie after a blank, older Java and Ruby after a comma, and Django skips the blanks of Unicode.
+func ReadCookieLeniently(cookie []byte, found func(sent, value []byte) bool) {
+	for begins := true; ; {
+		before, value, ok := bytes.Cut(cookie, []byte("="))
+		if !ok {
+			return
+		}
+		for len(before) > 0 && isCookieGap(before[len(before)-1]) {
+			before = before[:len(before)-1]
+		}
+		for i := range before {
+			if isStart := i == 0 && begins || i > 0 && isCookieGap(before[i-1]); isStart && !isCookieGap(before[i]) && !found(before[i:], value) {
+				return
+			}
+		}
+		cookie, begins = value, begins && len(before) == 0
+	}
+}
+
+func isCookieGap(c byte) bool { return c <= ' ' || c == ',' || c == '"' || c >= 0x7f }
+
+// findSimilarCookies marks the name as ambiguous if a member could read another one in a Cookie header. Within the value of another
+// cookie, only a valid name counts.
+func (r *rule) findSimilarCookies(f *Found, header []byte) {
+	for cookie := range bytes.SplitSeq(header, []byte(";")) {
+		isFirst := true
+		ReadCookieLeniently(cookie, func(sent, value []byte) bool {
+			if SimilarName(sent, string(r.cookie)) {
+				var other Found
+				other.setName(firstWord(value))
+				f.ambiguous = f.ambiguous || (isFirst || other.nameLength > 0) && !bytes.Equal(other.Name(), f.Name())
+			}
+			isFirst = false
+			return !f.ambiguous
+		})
+	}
+}
+
+// firstWord returns that of a cookie's value, or enough of it to see that it is no name.
+func firstWord(value []byte) []byte {
+	for len(value) > 0 && isCookieGap(value[0]) {
+		value = value[1:]
+	}
+	value = value[:min(len(value), 3*(MaxName+1))] // each byte can be escaped
+	if end := slices.IndexFunc(value, isCookieGap); end >= 0 {
+		return value[:end]
+	}
+	return value
 }
 
 // CanHideToken reports whether a member could find the parts of a token in a value, after it has removed quotes and escapes.

@@ -26,7 +26,7 @@ func (r *rule) findQuery(f *Found, query []byte) bool {
 				continue
 			}
 			name, value, hasValue := bytes.Cut(part, []byte("="))
-			if !similarParameter(name, r.query) {
+			if !SimilarName(name, string(r.query)) {
 				continue
 			}
 			if isFirst && hasValue && sameSegment(name, r.query) {
@@ -63,7 +63,7 @@ func (f *Found) addReading(sent []byte, first bool) {
 //
 //   - All decode "%74enant". ASP.NET also decodes "%u0074enant", and ignores case.
 //   - PHP ignores spaces at the beginning and all after NUL, and reads "." and " "
-//     as "_".
+//     as "_". Its own server, and URLSearchParams, ignore a "?" at the beginning.
 //   - PHP, Ruby and Node.js add the values of "tenant[]" and "tenant[0]" to those of
 //     "tenant".
 func similarParameter(sent, name []byte) bool {
@@ -74,7 +74,7 @@ func similarParameter(sent, name []byte) bool {
 			return c == 0 || c == '[' && beginsWithIndex(sent[width:])
 		}
 		sent = sent[width:]
-		if c == ' ' && n == 0 {
+		if n == 0 && (c == ' ' || c == '?') {
 			continue
 		}
 		if foldParameterByte(c) != foldParameterByte(name[n]) {

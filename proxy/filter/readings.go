@@ -30,37 +30,23 @@ func cookieReadings(r *http1.Request, name string, found func(value []byte)) {
 	}
 }
 
-// lookAlikeIn returns what follows another spelling of a name in a cookie; nil: nothing that can be a token. Python also
-// begins a cookie after a blank, older Java and Ruby after a comma, and Django skips the blanks of Unicode.
-func lookAlikeIn(cookie []byte, name string) []byte {
-	for begins := true; ; {
-		before, value, ok := bytes.Cut(cookie, []byte("="))
-		if !ok {
-			return nil
-		}
-		for len(before) > 0 && isCookieGap(before[len(before)-1]) {
-			before = before[:len(before)-1]
-		}
-		for i := 0; i <= len(before)-len(name); i++ {
-			if isStart := i == 0 && begins || i > 0 && isCookieGap(before[i-1]); !isStart || isCookieGap(before[i]) {
-				continue
+// lookAlikeIn returns what follows another spelling of a name in a cookie; nil: nothing that can be a token.
+func lookAlikeIn(cookie []byte, name string) (token []byte) {
+	tenant.ReadCookieLeniently(cookie, func(sent, value []byte) bool {
+		if tenant.SimilarName(sent, name) {
+			if value = http1.Trim(value); tenant.CanHideToken(http1.Unquote(value)) {
+				token = value
 			}
-			if tenant.SimilarName(before[i:], name) {
-				if value = http1.Trim(value); tenant.CanHideToken(http1.Unquote(value)) {
-					return value
-				}
-				return nil
-			}
-			// PHP makes an array of "tok[a]".
-			if array, _, is := bytes.Cut(before[i:min(len(before), i+3*len(name)+1)], []byte("[")); is && tenant.SimilarName(array, name) && hasClaims(value) {
-				return http1.Trim(value)
-			}
+			return false
 		}
-		cookie, begins = value, begins && len(before) == 0
-	}
+		// PHP makes an array of "tok[a]".
+		if array, _, is := bytes.Cut(sent[:min(len(sent), 3*len(name)+1)], []byte("[")); is && tenant.SimilarName(array, name) && hasClaims(value) {
+			token = http1.Trim(value)
+		}
+		return token == nil
+	})
+	return token
 }
-
-func isCookieGap(c byte) bool { return c <= ' ' || c == ',' || c == '"' || c >= 0x7f }
 
 // tokensAfterOtherScheme calls found with each word of Authorization that has claims. Many members take the second word,
 // whatever the scheme is.
