@@ -54,6 +54,7 @@ func (lb *loadBalancer) becomeReady(ctx context.Context) error {
 		if !known && (late || lb.before != nil || lb.members.WhyIncomplete() == "") {
 			known = true
 			if lb.before == nil {
+				lb.reloader.save(false) // the next start compares with what clients have seen, however soon this process dies
 				close(lb.membersKnown)
 			}
 		}
@@ -80,7 +81,6 @@ func (lb *loadBalancer) becomeReady(ctx context.Context) error {
 			return err
 		}
 	}
-	lb.reloader.save(false) // the next start compares with what clients have seen, however soon this process dies
 	lb.ready.Store(true)
 	if err := lb.manager.Notify("READY=1"); err != nil {
 		lb.log.Error().Err(err).Msg("systemd does not know that Jetway has started, and will end it")
