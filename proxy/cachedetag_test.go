@@ -13,3 +13,13 @@ func TestCompressedCopyKeepsETag(t *testing.T) {
 	s.want("GET /\nAccept-Encoding: gzip\nIf-None-Match: \"v-jetway-gzip\"", "status 304", `Etag: "v-jetway-gzip"`)
 	s.want("GET /", `Etag: "v"`)
 }
+
+// TestCompressedCopyLacksInvalidETag: with it, a client would join parts of both forms.
+func TestCompressedCopyLacksInvalidETag(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{app: lasting(), services: `app: {hosts: [app.test], cache: true, compress: {min_size: 1B}, response_headers: {ETag: v2}, domains: {web: {}}}`})
+	for _, result := range []string{"stored", hit} {
+		s.want("GET /\nAccept-Encoding: gzip", result, "!Etag: v2")
+		s.want("GET /plain", result, "Etag: v2")
+	}
+}

@@ -438,6 +438,8 @@ func TestCompressedCopyIsConfirmed(t *testing.T) {
 	tag := s.want(get, "stored", "-jetway-gzip").Header.Get("ETag")
 	s.awaitIdle()
 	s.want(get+"\nIf-None-Match: "+tag, "status 304", hit)
+	s.want("GET acme.app.test/?Etag=%22a%22", "stored") // a request with a range gets the plain form
+	s.want(get+"\nRange: bytes=1-\nIf-Range: "+tag, "status 200", hit)
 }
 
 func TestCompressedCopyKeepsVary(t *testing.T) {

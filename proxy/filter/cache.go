@@ -166,9 +166,11 @@ func (c *Cache) describe(x *Exchange, v *cache.Visit) {
 	v.Context = b
 }
 
-// mayHavePlan reports whether a changed header can tell the member the plan. Compress changes the ETags of only some requests,
-// which must find the response for the others.
-func mayHavePlan(e edit) bool { return e.name != "If-None-Match" }
+// mayHavePlan reports whether a changed header can tell the member the plan. Compress changes the ETags and drops the range of only some
+// requests, which must find the response for the others.
+func mayHavePlan(e edit) bool {
+	return e.name != "If-None-Match" && (e.name != "Range" || len(e.value) > 0)
+}
 
 // sender implements cache.Sender.
 type sender struct{ *Exchange }

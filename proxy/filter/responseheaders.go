@@ -108,9 +108,12 @@ func (x *Exchange) isKeptFrom(h *Header) bool {
 		_, at := x.Response.Field("content-encoding", 0)
 		return at >= 0
 	}
-	if x.Own && !h.Add && strings.EqualFold(h.Name, "ETag") { // and with the mark of that encoding
-		open, isQuoted := strings.CutSuffix(h.Value, `"`)
-		return isQuoted && hasText(&x.Response.Header, "etag", open+tagMark)
+	if x.Own && !h.Add && strings.EqualFold(h.Name, "ETag") { // and with the mark of that encoding, or without a tag that cannot have one
+		if open, isQuoted := strings.CutSuffix(h.Value, `"`); isQuoted {
+			return hasText(&x.Response.Header, "etag", open+tagMark)
+		}
+		_, at := x.Response.Field("content-encoding", 0)
+		return at >= 0
 	}
 	if x.Own && !h.Add && !h.HasPlaceholders && h.Value != "" && strings.EqualFold(h.Name, "Vary") { // and with the names that later filters have added
 		return !slices.ContainsFunc(strings.Split(h.Value, ","), func(name string) bool {
