@@ -80,7 +80,7 @@ type ClusterConfig struct {
 	// and a member that does not read the body can cut its own response. A 408 on a kept connection reaches the client. If a host name has one IPv4 address that fails,
 	// Jetway tries its IPv6 address, and a busy connection to that stays when it changes. After a reboot of a member, each kept connection can cost a POST
 	NoKeepAlive bool `key:"member_keep_alive" words:"true,false"`
-	// Jetway receives a request body without a length completely, and sends it with Content-Length, as uWSGI needs it; such a
+	// Jetway receives a request body without a length completely, and sends it with Content-Length, as uWSGI and Apache with php-fpm need it; such a
 	// body needs about three times its size in memory, one above this size gets 413, and a smaller one loses its trailers; 0B: it passes on the body as it arrives
 	CollectBody int64 `key:"collect_body" is:"size" max:"1GiB"`
 	// members also get the client's whole certificate; rfc9440: as Client-Cert; wso2: as X-WSO2-CLIENT-CERTIFICATE, in

@@ -30,7 +30,7 @@ type Config struct {
 	Secret string `key:"secret" is:"secret"`
 	// a file with one secret in each line, instead of secret
 	SecretFile string `key:"secret_file" is:"file" check:"webhook secrets"`
-	// the events that it gets; if missing: all. A quota that you raise within 2 s after it was reached can go without an event. If a file, database or service renames a tenant during
+	// the events that it gets; if missing: all. A quota that you raise, or whose tenant you delete, within 2 s after it was reached can go without an event. If a file, database or service renames a tenant during
 	// the request that reaches its quota, the event waits for its next one
 	Types []string `key:"types" words:"quota.reached,usage.recorded,tenant.limited,tenant.flooding,tenant.suffering,tenant.conflict,host.changed,release.ended,cutover.ended"`
 	// PEM; empty: the system's CAs
