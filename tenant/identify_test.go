@@ -91,7 +91,12 @@ func TestFind(t *testing.T) {
 		cookie(true, "?", "Cookie", "tenant=acme", "Cookie", other)
 		cookie(true, "t2", "Cookie", other+"; tenant=t2")
 	}
-	cookie(true, "?", "Cookie", "Tenant=t2%20; tenant=acme")
+	for _, header := range []string{"Tenant=t2%20; tenant=acme", "Tenant=acme,t2; tenant=acme", `tenant="\164"`, "tenant= t2", "[ ?tenant[]=t2"} {
+		cookie(true, "?", "Cookie", header)
+	}
+	for _, invalid := range []string{"Acme Inc", "José", "acme,t2"} {
+		cookie(true, "", "Cookie", "tenant="+invalid)
+	}
 	cookie(true, "acme", "Cookie", `last=/a?tenant=t2; prefs="tenant=t2&b=c"; tenants=t2; tenant=acme`)
 	for _, other := range []string{"org.id", "org id", "org[id"} { // PHP
 		f(Rule{Cookie: "org_id"}, Request{Fields: fields{"Cookie", other + "=t2; org_id=acme"}, Trusted: true}, "?")
@@ -126,10 +131,10 @@ func TestFindInQuery(t *testing.T) {
 	f("tenant_id=a b", "")
 	f("", "-")
 	f("tenant_id", "-")
-	f("xtenant_id=t1&tenant_idx=t1&tenant_i=t1&tenant_id[name]=t1&a[tenant_id]=t1&a?tenant_id=t1", "-")
+	f("xtenant_id=t1&tenant_idx=t1&tenant_i=t1&tenant_id[name]=t1&a[tenant_id]=t1&a?tenant_id=t1&tenant[id]=t1&tenant%5Bid%5D=t1", "-")
 	f("TENANT_ID=&tenant_id[]", "-")
 	for _, other := range []string{"tenant_id", "%74enant_id", "tenant%5Fid", "TENANT_ID", "tenant.id", "tenant+id", "tenant%20id", "+tenant_id", "%20tenant_id", "tenant_id[]",
-		"tenant_id%5b%5D", "tenant_id[0]", "tenant_id[]x", "tenant_id%00x", "%u0074enant_id", "tenant[id", "[tenant_id]", "tenant_id]", "?tenant_id", "?tenant[id"} {
+		"tenant_id%5b%5D", "tenant_id[0]", "tenant_id[]x", "tenant_id%00x", "%u0074enant_id", "tenant[id", "[tenant_id]", "tenant_id]", "?tenant_id", "?tenant[id", "?tenant_id[]", "tenant_id[+]", "tenant[id%00]"} {
 		f("tenant_id=t1&"+other+"=t2", "?")
 		f(other+"=t2&tenant_id=t1", "?")
 		f("tenant_id=t1&a=b;"+other+"=t2", "?")
@@ -141,6 +146,20 @@ func TestFindInQuery(t *testing.T) {
 	}
 	f("tenant_id=t1;a=b", "?")
 	f("a=b;tenant_id=t1", "?")
+}
+
+// TestCookieIsReadOnce: what members ignore before a name would otherwise be read again for each of its words.
+func TestCookieIsReadOnce(t *testing.T) {
+	for _, word := range []string{"? ", "[ ", "+ ", "%20 "} {
+		var names []string
+		ReadCookieLeniently([]byte(strings.Repeat(word, 1000)+"a b=1"), func(sent, _ []byte) bool {
+			names = append(names, string(sent))
+			return true
+		})
+		if got := strings.Join(names, "|"); got != "a b|b" {
+			t.Errorf("after %q, %d names: %.40q", word, len(names), got)
+		}
+	}
 }
 
 // TestOrder: the first rule that finds a name counts, but a query rule always

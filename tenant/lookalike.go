@@ -8,27 +8,43 @@ import (
 // This file finds the names that a member could take for that of a credential, or of a rule that names the tenant.
 
 // SimilarName reports whether a framework could take the parameter or cookie called sent for name. Beside the spellings
-// of similarParameter, PHP reads "my[tok" as "my_tok", and Ruby and Node.js read "[tok]" as "tok".
+// of similarParameter, PHP reads "my[tok" as "my_tok", but not "my[tok]", and Ruby and Node.js read "[tok]" as "tok".
 func SimilarName(sent []byte, name string) bool {
 	if len(sent) < len(name) {
 		return false
 	} else if similarParameter(sent, []byte(name)) {
 		return true
+	} else if rest := skipIgnored(sent); len(rest) < len(sent) {
+		return SimilarName(rest, name)
 	}
-	n := 0
+	n, isOpen := 0, false
 	for len(sent) > 0 {
 		c, width := unescapeParameterByte(sent)
 		switch sent = sent[width:]; {
 		case n == len(name) && c != ' ':
-			return c == ']' || c == 0
-		case n == len(name), n == 0 && (c == ' ' || c == '[' || c == ']' || c == '?'):
-		case foldParameterByte(c) == foldParameterByte(name[n]), c == '[' && foldParameterByte(name[n]) == '_':
+			return c == ']' && !isOpen || c == 0
+		case n == len(name):
+		case foldParameterByte(c) == foldParameterByte(name[n]):
 			n++
+		case c == '[' && foldParameterByte(name[n]) == '_':
+			n, isOpen = n+1, true
 		default:
 			return false
 		}
 	}
 	return n == len(name)
+}
+
+// skipIgnored removes what some members ignore at the beginning of a name. PHP's own server and URLSearchParams do so with a "?".
+func skipIgnored(sent []byte) []byte {
+	for len(sent) > 0 {
+		c, width := unescapeParameterByte(sent)
+		if c != ' ' && c != '[' && c != ']' && c != '?' {
+			break
+		}
+		sent = sent[width:]
+	}
+	return sent
 }
 
 // ReadCookieLeniently calls found with each name that a member could read in one cookie, and all after its "=", until that returns
@@ -42,8 +58,12 @@ func ReadCookieLeniently(cookie []byte, found func(sent, value []byte) bool) {
 		for len(before) > 0 && isCookieGap(before[len(before)-1]) {
 			before = before[:len(before)-1]
 		}
-		for i := range before {
-			if isStart := i == 0 && begins || i > 0 && isCookieGap(before[i-1]); isStart && !isCookieGap(before[i]) && !found(before[i:], value) {
+		for i := 0; i < len(before); i++ {
+			if isStart := i == 0 && begins || i > 0 && isCookieGap(before[i-1]); !isStart || isCookieGap(before[i]) {
+				continue
+			}
+			sent := skipIgnored(before[i:]) // only once for all words that it skips
+			if i = len(before) - len(sent); !found(sent, value) {
 				return
 			}
 		}
@@ -59,10 +79,15 @@ func (r *rule) findSimilarCookies(f *Found, header []byte) {
 	for cookie := range bytes.SplitSeq(header, []byte(";")) {
 		isFirst := true
 		ReadCookieLeniently(cookie, func(sent, value []byte) bool {
-			if SimilarName(sent, string(r.cookie)) {
-				var other Found
+			var other Found
+			switch {
+			case !SimilarName(sent, string(r.cookie)):
+			case isFirst: // Python reads "\141" as "a"
+				other.setName(bytes.Trim(bytes.TrimSpace(value), `"`))
+				f.ambiguous = f.ambiguous || !bytes.Equal(other.Name(), f.Name()) || bytes.IndexByte(value, '\\') >= 0
+			default:
 				other.setName(firstWord(value))
-				f.ambiguous = f.ambiguous || (isFirst || other.nameLength > 0) && !bytes.Equal(other.Name(), f.Name())
+				f.ambiguous = f.ambiguous || other.nameLength > 0 && !bytes.Equal(other.Name(), f.Name())
 			}
 			isFirst = false
 			return !f.ambiguous
@@ -72,10 +97,7 @@ func (r *rule) findSimilarCookies(f *Found, header []byte) {
 
 // firstWord returns that of a cookie's value, or enough of it to see that it is no name.
 func firstWord(value []byte) []byte {
-	for len(value) > 0 && isCookieGap(value[0]) {
-		value = value[1:]
-	}
-	value = value[:min(len(value), 3*(MaxName+1))] // each byte can be escaped
+	value = bytes.TrimLeft(value[:min(len(value), 3*(MaxName+1))], " \t\"") // each byte can be escaped
 	if end := slices.IndexFunc(value, isCookieGap); end >= 0 {
 		return value[:end]
 	}

@@ -63,7 +63,7 @@ func (f *Found) addReading(sent []byte, first bool) {
 //
 //   - All decode "%74enant". ASP.NET also decodes "%u0074enant", and ignores case.
 //   - PHP ignores spaces at the beginning and all after NUL, and reads "." and " "
-//     as "_". Its own server, and URLSearchParams, ignore a "?" at the beginning.
+//     as "_".
 //   - PHP, Ruby and Node.js add the values of "tenant[]" and "tenant[0]" to those of
 //     "tenant".
 func similarParameter(sent, name []byte) bool {
@@ -74,7 +74,7 @@ func similarParameter(sent, name []byte) bool {
 			return c == 0 || c == '[' && beginsWithIndex(sent[width:])
 		}
 		sent = sent[width:]
-		if n == 0 && (c == ' ' || c == '?') {
+		if c == ' ' && n == 0 {
 			continue
 		}
 		if foldParameterByte(c) != foldParameterByte(name[n]) {
@@ -85,14 +85,14 @@ func similarParameter(sent, name []byte) bool {
 	return n == len(name)
 }
 
-// beginsWithIndex reports whether b continues "[" with digits or nothing, and "]".
+// beginsWithIndex reports whether b continues "[" with digits, blanks or nothing, and "]".
 func beginsWithIndex(b []byte) bool {
 	for len(b) > 0 {
 		c, width := unescapeParameterByte(b)
 		if c == ']' {
 			return true
 		}
-		if c < '0' || c > '9' {
+		if (c < '0' || c > '9') && c > ' ' {
 			return false
 		}
 		b = b[width:]

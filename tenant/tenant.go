@@ -113,7 +113,7 @@ type Config struct {
 	// unknown; none: there is no super tenant; if missing, carbon.super has the limits of a tenant, and `unknown: refuse`
 	// makes it a name like any other
 	Super string `key:"super,optional" is:"super tenant" missing:"carbon.super"`
-	// requests of tenants that are not in the directory: default: to the domain with range `*`; refuse: 403
+	// requests of tenants that are not in the directory: default: to the domain with range `*`; refuse: 403. Use refuse if your application finds the tenant itself, because it can make a valid name of an invalid one
 	RefuseUnknown bool `key:"unknown" words:"default,refuse"`
 	// all requests without a known tenant [share](sharing.md) a busy cluster like one tenant with this weight
 	UnknownWeight int `key:"unknown_weight" default:"1" min:"1" max:"1000"`

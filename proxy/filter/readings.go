@@ -32,6 +32,8 @@ func cookieReadings(r *http1.Request, name string, found func(value []byte)) {
 
 // lookAlikeIn returns what follows another spelling of a name in a cookie; nil: nothing that can be a token.
 func lookAlikeIn(cookie []byte, name string) (token []byte) {
+	const arraysMax = 8 // the value of each can be long
+	arrays := 0
 	tenant.ReadCookieLeniently(cookie, func(sent, value []byte) bool {
 		if tenant.SimilarName(sent, name) {
 			if value = http1.Trim(value); tenant.CanHideToken(http1.Unquote(value)) {
@@ -40,8 +42,10 @@ func lookAlikeIn(cookie []byte, name string) (token []byte) {
 			return false
 		}
 		// PHP makes an array of "tok[a]".
-		if array, _, is := bytes.Cut(sent[:min(len(sent), 3*len(name)+1)], []byte("[")); is && tenant.SimilarName(array, name) && hasClaims(value) {
-			token = http1.Trim(value)
+		if array, _, is := bytes.Cut(sent[:min(len(sent), 3*len(name)+1)], []byte("[")); is && tenant.SimilarName(array, name) {
+			if arrays++; arrays > arraysMax || hasClaims(value) {
+				token = http1.Trim(value)
+			}
 		}
 		return token == nil
 	})

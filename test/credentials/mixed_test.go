@@ -85,8 +85,11 @@ services:
 
 	// Other places in which a member can read a token.
 	forged := beta[:strings.LastIndex(beta, ".")] + ".AAAA"
-	for _, form := range []string{"TOK=", "%74ok=", "a=1 tok=", "a=1,tok=", "tok[]=", "tok[a]=", "[tok]=", "=tok=", "\u00a0tok=", "a=1 tok = "} {
+	for _, form := range []string{"TOK=", "%74ok=", "a=1 tok=", "a=1,tok=", "tok[]=", "tok[a]=", "[tok]=", "=tok=", "\u00a0tok=", "a=1 tok = ", "? [ tok="} {
 		s.expect(t, "GET api.test/"+bearer+guest+"\nCookie: "+form+forged, 401)
+	}
+	for arrays, status := range map[int]int{8: 200, 9: 401} { // more are not searched
+		s.expect(t, "GET api.test/"+bearer+guest+"\nCookie: "+strings.Repeat("tok[a] ", arrays)+"a=b", status)
 	}
 	for _, form := range []string{"[tok]=", "tok=;"} {
 		s.expect(t, "GET api.test/?"+form+forged+bearer+guest, 401)
