@@ -20,7 +20,7 @@ func TestRulesReadAsMembersDo(t *testing.T) {
 	for _, host := range []string{"a.app.test", "A.app.test", "a.app.test:8280", "a.app.test.", "B.app.test.:80", "xn--bcher-kva.app.test"} {
 		s.want("GET "+host+"/", "status 403")
 	}
-	for request, status := range map[string]string{"": "200", "\nConnection: Upgrade, Connection": "403", "\nX_Debug: 1": "403", "\nX_Plain: 1": "200", "?export=%61+b100%": "403",
+	for request, status := range map[string]string{"": "200", "\nConnection: Upgrade, Connection": "403", "\nX_Debug: 1": "403", "\nX-Debug: \x85 1\xa0": "403", "\nX_Plain: 1": "200", "?export=%61+b100%": "403",
 		"\nX-Forwarded-Proto: https, HTTP": "403", "\nX-Forwarded-Proto: http\nX-Forwarded-Proto: https": "200",
 		"\nX-Forwarded-Host: inside.test": "202", "\nX-Forwarded-Host: inside.test\nX-Forwarded-Host: c.app.test": "200"} {
 		s.want("GET c.app.test/"+request, "status "+status)

@@ -58,6 +58,27 @@ func (c condition) acceptsWord(word []byte) bool {
 	return c.accepts(word) || c.regex == nil && http1.EqualFold(word, c.value)
 }
 
+// trimLatin1 returns a header's value for members that also remove the blanks of Latin-1 from its ends, as waitress does; nil: it has none.
+func trimLatin1(sent []byte) []byte {
+	isBlank := func(b byte) bool { return b <= ' ' || b == 0x85 || b == 0xa0 }
+	value := sent
+	for len(value) > 0 && isBlank(value[0]) {
+		value = value[1:]
+	}
+	for len(value) > 0 && isBlank(value[len(value)-1]) {
+		value = value[:len(value)-1]
+	}
+	if len(value) == len(sent) {
+		return nil
+	}
+	return value
+}
+
+func (c condition) acceptsTrimmed(sent []byte) bool {
+	value := trimLatin1(sent)
+	return value != nil && c.accepts(value)
+}
+
 func (c condition) acceptsToken(list []byte) bool {
 	for token := range bytes.SplitSeq(list, []byte(",")) {
 		token, _, _ = bytes.Cut(token, []byte(";"))
@@ -106,7 +127,7 @@ func (x *Exchange) hasHeader(c condition, anySpelling bool) bool {
 	for i := range r.Fields {
 		f := &r.Fields[i]
 		isNamed := len(f.Name) == len(c.name) && (http1.EqualFold(f.Name, c.name) || anySpelling && http1.SameHeader(f.Name, c.name))
-		if isNamed && f.CountsForRules() && (c.accepts(f.Value) || isFollowed(c.name) && c.acceptsToken(f.Value)) {
+		if isNamed && f.CountsForRules() && (c.accepts(f.Value) || anySpelling && c.acceptsTrimmed(f.Value) || isFollowed(c.name) && c.acceptsToken(f.Value)) {
 			return true
 		}
 	}

@@ -144,8 +144,12 @@ func (l *ruleList) firstByValues(x *Exchange, path []byte) *rule {
 		}
 	}
 	for i := range x.Request.Fields {
-		if f := &x.Request.Fields[i]; len(f.Name)+len(f.Value) < l.longest {
+		f := &x.Request.Fields[i]
+		if len(f.Name)+len(f.Value) < l.longest {
 			add(appendHeaderKey(buf[:0], f.Name, f.Value))
+		}
+		if value := trimLatin1(f.Value); value != nil && len(f.Name)+len(value) < l.longest {
+			add(appendHeaderKey(buf[:0], f.Name, value))
 		}
 	}
 	for p := range x.readings {
