@@ -79,9 +79,10 @@ func (a *attempt) reportHeaders(from time.Time) {
 }
 
 // mayRepeatInCheck reports whether a health check may repeat a request that got this status. The member may have refused or redirected
-// it for a header that the repetition lacks, or have been quick only for a 304. A path parameter can be a session ID.
+// it for a header that the repetition lacks, or have been quick only for a 304. A path parameter can be a session ID, and a long poll
+// would take the next message of its client.
 func (r *request) mayRepeatInCheck(status int) bool {
-	return status/100 == 2 && string(r.head.Method) == "GET" && r.head.Upgrade == "" && bytes.IndexByte(r.head.Path, ';') < 0
+	return status/100 == 2 && string(r.head.Method) == "GET" && r.head.Upgrade == "" && bytes.IndexByte(r.head.Path, ';') < 0 && !r.decision.IsLong()
 }
 
 // forCheck returns the request as the member has got it, but only with the query of a rewrite. Clients must not choose its other paths or tenants.
