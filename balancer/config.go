@@ -51,7 +51,7 @@ type ClusterConfig struct {
 	Tenants, Plans []string    // that its domain lists
 	SplitRules     []SplitRule // those among the rules in Filters
 	// host names: exact, or `*.` and a suffix, or `*` for all other hosts and for HTTP/1.0 requests without Host; each
-	// can have a path, see [routing](routing.md#paths); required on the service, domain or sub-domain, not allowed in defaults. An exact one has no underscore. A request whose absolute URL spells another host or port than `Host` gets 400
+	// can have a path, see [routing](routing.md#paths); required on the service, domain or sub-domain, not allowed in defaults. An exact one has no underscore. With a path and `SCRIPT_NAME`, gunicorn 20 reads `/%61pp/app/admin` as `/app/admin`, past its guards, unless `url_rewrite` writes the prefix anew. A request whose absolute URL spells another host or port than `Host` gets 400
 	Hosts []string `key:"hosts,optional" is:"host pattern"`
 	// how Jetway chooses a member, see [balancing](balancing.md); with little traffic, `peak_ewma` takes the faster one whatever its weight
 	Balance string `key:"balance" is:"policy" default:"least_requests"`
@@ -80,7 +80,7 @@ type ClusterConfig struct {
 	// and a member that does not read the body can cut its own response. A 408 on a kept connection reaches the client. If a host name has one IPv4 address that fails,
 	// Jetway tries its IPv6 address, and a busy connection to that stays when it changes. After a reboot of a member, each kept connection can cost a POST
 	NoKeepAlive bool `key:"member_keep_alive" words:"true,false"`
-	// Jetway receives a request body without a length completely, and sends it with Content-Length, as uWSGI and Apache with php-fpm need it; such a
+	// Jetway receives a request body without a length completely, and sends it with Content-Length, as uWSGI, Django and Apache with php-fpm need it; such a
 	// body needs about three times its size in memory, one above this size gets 413, and a smaller one loses its trailers; 0B: it passes on the body as it arrives
 	CollectBody int64 `key:"collect_body" is:"size" max:"1GiB"`
 	// members also get the client's whole certificate; rfc9440: as Client-Cert; wso2: as X-WSO2-CLIENT-CERTIFICATE, in

@@ -75,7 +75,10 @@ rebuilt one with an empty folder, bills fail until you forget it.
 
 Bills then lack the usage that only its state folder has. If it can still run,
 remove its address everywhere, run "jetway upgrade" there, and stop it: it then
-hands its usage over.`,
+hands its usage over.
+
+If a restore of the database later loses usage of a forgotten one, the bills for
+that time always warn.`,
 		Example: "  jetway peers forget lb3",
 		Print:   func(r Response) []string { return []string{r.(*Forgotten).Name + " is no longer listed"} }}}}
 }

@@ -190,7 +190,7 @@ func (c *Call) changeStored(edit func(*stored.Draft) error, before func(*store.B
 	case errors.Is(err, stored.ErrNotJoined):
 		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf(`%w; start them, or take them out of standby.peers or sites and run "jetway peers forget" for those that "jetway peers" still lists`, err)}
 	case isSilent:
-		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf("%w; try again later, or choose the ID yourself", err)}
+		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf("%w; try again later, choose the ID yourself, or run jetway peers forget for one that is gone for good", err)}
 	}
 	return err
 }
