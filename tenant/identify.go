@@ -11,7 +11,7 @@ import (
 type Rule struct {
 	// fixed segments, then `{tenant}`; with `**` at the beginning it matches anywhere in the path.
 	// A path in `rules` reserves no name, so refuse names such as `admin` in your own sign-up.
-	// The first match in a path counts. Fixed segments count only in this case, so an application that ignores case must go by `X-Tenant-Name`
+	// The first match in a path counts. Fixed segments count only in this case, so an application that ignores case must go by `X-Tenant-Name`, and so must one that reads `acme.json` as `acme`, like Rails
 	Path string `key:"path,optional" is:"path pattern"`
 	// such as `{tenant}.apps.example.com`, where the tenant can be several labels
 	Host string `key:"host,optional"`
@@ -19,7 +19,7 @@ type Rule struct {
 	Header string `key:"header,optional" is:"header field"`
 	// name of a cookie; accepted only from trusted_proxies. A request gets 400 if a similar name, such as `Org.id` for `org_id`, has another tenant
 	Cookie string `key:"cookie,optional"`
-	// name of a query parameter; used only if no other rule finds a name. Members can miss it after 1,000 others, or read an array for `org[x]`
+	// name of a query parameter; used only if no other rule finds a name. Members can miss it after 1,000 others, or read an array for `org[x]`. Jetway reads no body, so an application that also takes the name from a form must go by `X-Tenant-Name`
 	Query string `key:"query,optional"`
 	// a claim of a verified [token](credentials.md#tokens); one with padding (`=`) gets 401
 	JWT *JWT `key:"jwt"`

@@ -85,13 +85,14 @@ func TestFind(t *testing.T) {
 	cookie(true, "?", "Cookie", "tenant=acme; tenant=t2")
 	cookie(true, "?", "Cookie", "tenant=acme", "Cookie", "tenant=t2")
 	cookie(true, "", "Cookie", "tenant=")
-	for _, other := range []string{"Tenant=t2", "%74enant=t2", "tenant =t2", "tenant[]=t2", `TENANT="t2"`, "a=b tenant=t2", "a=b,tenant=t2,c=d"} {
+	for _, other := range []string{"Tenant=t2", "%74enant=t2", "tenant =t2", "tenant[]=t2", `TENANT="t2"`, "a=b tenant=t2", "a=b,tenant=t2"} {
 		cookie(true, "?", "Cookie", other) // none for some
 		cookie(true, "?", "Cookie", other+"; tenant=acme")
 		cookie(true, "?", "Cookie", "tenant=acme", "Cookie", other)
 		cookie(true, "t2", "Cookie", other+"; tenant=t2")
 	}
-	for _, header := range []string{"Tenant=t2%20; tenant=acme", "Tenant=acme,t2; tenant=acme", `tenant="\164"`, "tenant= t2", "[ ?tenant[]=t2"} {
+	for _, header := range []string{"Tenant=t2%20; tenant=acme", "Tenant=acme,t2; tenant=acme", `tenant="\164"`, "tenant= t2", "[ ?tenant[]=t2",
+		"tenant =t2\xa0", "tenant =t2 a=b", "tenant=acme; a=1 tenant=" + strings.Repeat(" ", 800) + "t2", `tenant=acme; a=1 tenant="\1642"`, "tenant=acme; a=b,tenant=t2,c=d", "tenant=acme tenant=t2"} {
 		cookie(true, "?", "Cookie", header)
 	}
 	for _, invalid := range []string{"Acme Inc", "José", "acme,t2"} {
@@ -146,6 +147,15 @@ func TestFindInQuery(t *testing.T) {
 	}
 	f("tenant_id=t1;a=b", "?")
 	f("a=b;tenant_id=t1", "?")
+}
+
+func TestSimilarNestedName(t *testing.T) {
+	for sent, want := range map[string]bool{"user[role]": true, "user%5Brole%5D": true, "user[role]x": true, "user[role][": true, "user[role": true, "[user][role]": true,
+		"user]role": true, "User[[role]]": true, "user[roles]": false, "user[name]": false, "users[role]": false, "user": false, "user[": false, "userrole": false, "": false} {
+		if got := SimilarName([]byte(sent), "user[role]"); got != want {
+			t.Errorf("%q: %v", sent, got)
+		}
+	}
 }
 
 // TestCookieIsReadOnce: what members ignore before a name would otherwise be read again for each of its words.

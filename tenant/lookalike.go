@@ -3,6 +3,7 @@ package tenant
 import (
 	"bytes"
 	"slices"
+	"strings"
 )
 
 // This file finds the names that a member could take for that of a credential, or of a rule that names the tenant.
@@ -10,7 +11,9 @@ import (
 // SimilarName reports whether a framework could take the parameter or cookie called sent for name. Beside the spellings
 // of similarParameter, PHP reads "my[tok" as "my_tok", but not "my[tok]", and Ruby and Node.js read "[tok]" as "tok".
 func SimilarName(sent []byte, name string) bool {
-	if len(sent) < len(name) {
+	if strings.IndexByte(name, '[') > 0 && hasSameWords(sent, name) {
+		return true
+	} else if len(sent) < len(name) {
 		return false
 	} else if similarParameter(sent, []byte(name)) {
 		return true
@@ -33,6 +36,29 @@ func SimilarName(sent []byte, name string) bool {
 		}
 	}
 	return n == len(name)
+}
+
+// hasSameWords is for a name such as "user[role]". Ruby takes any brackets between its words, and PHP ignores all after the last one.
+func hasSameWords(sent []byte, name string) bool {
+	sent = skipIgnored(sent)
+	for name != "" {
+		if len(sent) == 0 {
+			return strings.Trim(name, "[]") == ""
+		}
+		c, width := unescapeParameterByte(sent)
+		switch {
+		case name[0] != '[' && name[0] != ']':
+			if foldParameterByte(c) != foldParameterByte(name[0]) {
+				return false
+			}
+			sent, name = sent[width:], name[1:]
+		case c == '[' || c == ']' || c == 0:
+			sent, name = skipIgnored(sent), strings.TrimLeft(name, "[]")
+		default:
+			return false
+		}
+	}
+	return true
 }
 
 // skipIgnored removes what some members ignore at the beginning of a name. PHP's own server and URLSearchParams do so with a "?".
@@ -73,21 +99,22 @@ func ReadCookieLeniently(cookie []byte, found func(sent, value []byte) bool) {
 
 func isCookieGap(c byte) bool { return c <= ' ' || c == ',' || c == '"' || c >= 0x7f }
 
-// findSimilarCookies marks the name as ambiguous if a member could read another one in a Cookie header. Within the value of another
-// cookie, only a valid name counts.
+// findSimilarCookies marks the name as ambiguous if a member could read another one in a Cookie header. Members trim, cut and
+// unescape values in their own ways, so a cookie that only some of them see must have exactly the name that Jetway has found.
 func (r *rule) findSimilarCookies(f *Found, header []byte) {
 	for cookie := range bytes.SplitSeq(header, []byte(";")) {
+		_, afterOwn := cookieValue(cookie, r.cookie)
 		isFirst := true
 		ReadCookieLeniently(cookie, func(sent, value []byte) bool {
 			var other Found
 			switch {
-			case !SimilarName(sent, string(r.cookie)):
-			case isFirst: // Python reads "\141" as "a"
+			case !SimilarName(sent, string(r.cookie)), !isFirst && beginsWithForm(value):
+			case isFirst && afterOwn != nil: // if it is invalid, the tenant is unknown
 				other.setName(bytes.Trim(bytes.TrimSpace(value), `"`))
 				f.ambiguous = f.ambiguous || !bytes.Equal(other.Name(), f.Name()) || bytes.IndexByte(value, '\\') >= 0
 			default:
-				other.setName(firstWord(value))
-				f.ambiguous = f.ambiguous || other.nameLength > 0 && !bytes.Equal(other.Name(), f.Name())
+				other.setName(bytes.Trim(value, " \t\""))
+				f.ambiguous = f.ambiguous || !bytes.Equal(other.Name(), f.Name()) || other.nameLength == 0 && len(value) > 0
 			}
 			isFirst = false
 			return !f.ambiguous
@@ -95,13 +122,10 @@ func (r *rule) findSimilarCookies(f *Found, header []byte) {
 	}
 }
 
-// firstWord returns that of a cookie's value, or enough of it to see that it is no name.
-func firstWord(value []byte) []byte {
-	value = bytes.TrimLeft(value[:min(len(value), 3*(MaxName+1))], " \t\"") // each byte can be escaped
-	if end := slices.IndexFunc(value, isCookieGap); end >= 0 {
-		return value[:end]
-	}
-	return value
+// beginsWithForm reports whether a value is like the "a&b=c" in prefs="org=a&b=c", in which no member finds a name.
+func beginsWithForm(value []byte) bool {
+	end := slices.IndexFunc(value[:min(len(value), MaxName)], func(c byte) bool { return lowerCaseTable[c] == invalidByte })
+	return end >= 0 && value[end] == '&'
 }
 
 // CanHideToken reports whether a member could find the parts of a token in a value, after it has removed quotes and escapes.

@@ -117,7 +117,7 @@ type Config struct {
 	RefuseUnknown bool `key:"unknown" words:"default,refuse"`
 	// all requests without a known tenant [share](sharing.md) a busy cluster like one tenant with this weight
 	UnknownWeight int `key:"unknown_weight" default:"1" min:"1" max:"1000"`
-	// tenants that only some sites may serve, see [residency](placement.md#residency). Moves and cutovers do not check where a domain has members. To change a
+	// tenants that only some sites may serve, see [residency](placement.md#residency). A load balancer that has [missed a change](orders.md#what-a-partition-can-still-do), as in a partition or a pause, goes by the former plan. Moves and cutovers do not check where a domain has members. To change a
 	// tenant's site, pause it, copy its data, change its plan and resume it. Give a domain one name at all sites, each with its own members: a site that lacks it responds with 404, whatever `check` says,
 	// and one without members warns. While a service is in maintenance at the tenant's site, other sites respond with `wrong_site`
 	Residency []Residency `key:"residency"`
