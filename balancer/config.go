@@ -103,7 +103,7 @@ type ClusterConfig struct {
 	// how many requests each member can handle at the same time, unless it says so itself; 0: Jetway measures it. It is no hard limit like `maxconn`
 	MemberCapacity int `key:"member_capacity" max:"1000000"`
 	// how many members serve each tenant, so that a request that crashes members cannot crash all, see
-	// [tenants](tenants.md#few-members-for-each-tenant); they are chosen without weights, also among backups in use and members whose first check runs; a member that fails within 10 minutes after it broke a request counts as crashed by it. **One is replaced in any case if it hangs, dies only after the request has ended, or leaves the list of members.** `explain` calls the others unavailable, `round_robin` can be uneven, and `hash` has no slow start and no bound, and moves most keys when the members come to exceed this number; 0: all
+	// [tenants](tenants.md#few-members-for-each-tenant); they are chosen without weights, also among backups in use and members whose first check runs; a member that fails within 10 minutes after it broke a request counts as crashed by it. **One is replaced in any case if it hangs, dies only after the request has ended, is drained, is displaced by a backup, or leaves the list of members.** Its replacement can take other members' keys of `hash` and `source`. `explain` calls the others unavailable and shows scores that `hash` does not use, `round_robin` can be uneven, and `hash` has no slow start and no bound, and moves most keys when the members come to exceed this number; 0: all
 	TenantMembers int `key:"tenant_members" max:"64"`
 	// replace the member's address in responses with the address that the client uses
 	_ struct{} `key:"rewrite"`

@@ -22,7 +22,7 @@ import (
 type SitesConfig struct {
 	// the data centre of this load balancer, one of `sites`; empty: there is only one
 	Site string `key:"loadbalancer.site" is:"name"`
-	// all data centres, see [sites](failover.md#sites); the same on all load balancers
+	// all data centres, see [sites](failover.md#sites); the same on all load balancers. A site bills by what it knows itself: the errors of another site do not count as `refused`, and for seconds after a partition a request can count for the former tenant of its name
 	_ struct{} `key:"loadbalancer.sites"`
 	// a name, such as eu
 	Sites []Site `key:"loadbalancer.sites.<site>"`

@@ -37,6 +37,10 @@ Without files it reads the cluster of --kubeconfig, else that of the
 configuration, of KUBECONFIG, of ~/.kube/config, or of its pod. Without -c it
 assumes the chart, with all classes of ingress-nginx and its ConfigMap.
 
+It calls a canary the same in three cases that differ: Jetway ignores an affinity
+that only the canary has, lets its header outrank a session, and does not take
+X-Canary for the header x_canary.
+
 Exit codes: 0 nothing would fail, 1 something would, or the objects cannot be
 read, 2 the command line is wrong.`,
 		Example: `  jetway check-ingress

@@ -20,7 +20,8 @@ import (
 //   - also:"no host" says that the settings of services.defaults apply to requests that no host matches.
 type Config struct {
 	// other settings for some requests of a host, by path, method, header or query, see [rules](routing.md#rules); a lower
-	// level replaces the whole list. `jetway check` does not warn if a rule hides the limits of another, has a `tenant_burst` without a rate, or has
+	// level replaces the whole list. A guard knows the usual ways in which members read a path, parameter or header, but not all, and reads no body, so
+	// keep your application's own checks. `jetway check` does not warn if a rule hides the limits of another, has a `tenant_burst` without a rate, or has
 	// timeouts beyond `total`. `jetway explain` shows no timeouts or retries, and names the service for a limit of its sub-domain
 	Rules Rules `key:"rules,optional" per:"host"`
 	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins. It replaces `Access-Control-Allow-Origin` and

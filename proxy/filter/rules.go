@@ -44,7 +44,7 @@ type Match struct {
 	Regex string `key:"path_regex,optional" is:"regular expression"`
 	// the tenant has one of these [plans](tenant-settings.md#rules-for-plans); empty: any, or none
 	Plans []string `key:"plans,optional" is:"name"`
-	// the method is one of these; empty: any
+	// the method is one of these; empty: any. Guard POST too, because Rails and others run it as the method in a form's `_method`
 	Methods []string `key:"methods,optional" is:"method"`
 	// `NAME: value`; the request has all these headers, with exactly these values; `Host`, `Upgrade` and others that Jetway follows count in each spelling. An own host does not meet the `Host` of its target, so guard a tenant by `plans`.
 	// `X-Tenant-Name` is what a trusted proxy has sent, also in a placeholder, and not the tenant that Jetway finds. `X-Real-IP` is missing beside `X-Forwarded-For`, so use `allow_from`
