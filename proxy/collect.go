@@ -44,17 +44,18 @@ func (x *exchange) collectBody() fault {
 	r.head.StartBody(&r.body)
 	body = append(body, c.in.Unread()...) // the next request
 	r.useLargeReadBuffer()
-	r.collected = int64(len(body))
+	r.collected = int64(cap(body))
 	c.addMemory(r.collected)
 	c.in.Replace(body)
 	return noFault
 }
 
-// receiveBody returns the body if it has at most limit bytes. While memory is short, slow clients lose
-// their connection first.
-func (r *request) receiveBody(limit int64) (body []byte, _ fault) {
-	c, counted := r.conn, 0
-	defer func() { c.addMemory(int64(-counted)) }()
+// receiveBody returns the body if it has at most limit bytes, with room for what the client has sent after it. While memory is short,
+// slow clients lose their connection first.
+func (r *request) receiveBody(limit int64) ([]byte, fault) {
+	var body []byte
+	c := r.conn
+	defer func() { c.addMemory(int64(-cap(body))) }()
 	for progress := r.routedAt(); ; {
 		piece := r.nextPiece(largeBufferSize)
 		switch {
@@ -63,16 +64,20 @@ func (r *request) receiveBody(limit int64) (body []byte, _ fault) {
 		case r.body.Invalid:
 			return nil, badChunk
 		case piece != nil:
+			if !c.growCounted(&body, len(piece), int(limit)) {
+				return nil, overloaded
+			}
 			body, progress = append(body, piece...), time.Time{}
 			continue
 		case r.body.Done:
+			if !c.growCounted(&body, len(c.in.Unread()), 0) {
+				return nil, overloaded
+			}
 			return body, noFault
 		case progress.IsZero():
 			progress = c.readClock()
 		}
 		c.setWaitingForBody(r.startedAt, int64(len(body)))
-		c.addMemory(int64(cap(body) - counted))
-		counted = cap(body)
 		by := r.waitUntil(progress, max(r.config.Timeouts.Idle, r.config.Timeouts.Header))
 		c.stream.SetReadBy(by)
 		switch err := c.fill(r.headBytes + largeBufferSize); {
@@ -85,4 +90,21 @@ func (r *request) receiveBody(limit int64) (body []byte, _ fault) {
 			return nil, c.readFault(err)
 		}
 	}
+}
+
+// growCounted makes room for n more bytes in a buffer whose capacity the connection counts, and up to limit for later ones. It reports
+// false if memory is too short: many uploads can have been admitted while they were small.
+func (c *clientConn) growCounted(buffer *[]byte, n, limit int) bool {
+	old, s := *buffer, c.server
+	if len(old)+n <= cap(old) {
+		return true
+	}
+	size := max(len(old)+n, min(cap(old)+cap(old)/2, limit))
+	if c.addMemory(int64(size)); s.memory.limit > 0 && s.clientMemory() > s.memory.percent(refusePercent) {
+		c.addMemory(int64(-size))
+		return false
+	}
+	*buffer = append(make([]byte, 0, size), old...)
+	c.addMemory(int64(-cap(old)))
+	return true
 }

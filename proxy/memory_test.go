@@ -264,3 +264,25 @@ func TestCrowdWaitsInTheKernel(t *testing.T) {
 		f(50, 100, 100*time.Millisecond)
 	})
 }
+
+// TestCollectedBodiesStayInTheBudget: they are admitted while they are small, and fast clients are not closed.
+func TestCollectedBodiesStayInTheBudget(t *testing.T) {
+	p := smallProxy(t, 10<<20)
+	c, bodies, refused := &clientConn{server: p.Server}, make([][]byte, 20), 0
+	for range 100 {
+		for i := range bodies {
+			if c.growCounted(&bodies[i], 10<<10, 1<<20) {
+				bodies[i] = append(bodies[i], make([]byte, 10<<10)...)
+			} else {
+				refused++
+			}
+		}
+	}
+	held := int64(0)
+	for _, body := range bodies {
+		held += int64(cap(body))
+	}
+	if counted := p.memory.estimate.Load(); refused == 0 || counted != held || held > p.memory.percent(refusePercent) || held < p.memory.percent(clientsPercent) {
+		t.Errorf("%d pieces are refused, %d bytes held and %d counted", refused, held, counted)
+	}
+}
