@@ -135,7 +135,7 @@ func TestFindInQuery(t *testing.T) {
 	f("xtenant_id=t1&tenant_idx=t1&tenant_i=t1&tenant_id[name]=t1&a[tenant_id]=t1&a?tenant_id=t1&tenant[id]=t1&tenant%5Bid%5D=t1", "-")
 	f("TENANT_ID=&tenant_id[]", "-")
 	for _, other := range []string{"tenant_id", "%74enant_id", "tenant%5Fid", "TENANT_ID", "tenant.id", "tenant+id", "tenant%20id", "+tenant_id", "%20tenant_id", "tenant_id[]",
-		"tenant_id%5b%5D", "tenant_id[0]", "tenant_id[]x", "tenant_id%00x", "%u0074enant_id", "tenant[id", "[tenant_id]", "tenant_id]", "?tenant_id", "?tenant[id", "?tenant_id[]", "tenant_id[+]", "tenant[id%00]"} {
+		"tenant_id%5b%5D", "tenant_id[0]", "tenant_id[]x", "tenant_id%00x", "%u0074enant_id", "tenant[id", "[tenant_id]", "tenant_id]", "?tenant_id", "?tenant[id", "?tenant_id[]", "tenant_id[+]", "tenant[id%00]", "tenant_id%00;", "tenant_id[];a;b"} {
 		f("tenant_id=t1&"+other+"=t2", "?")
 		f(other+"=t2&tenant_id=t1", "?")
 		f("tenant_id=t1&a=b;"+other+"=t2", "?")

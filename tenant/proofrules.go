@@ -93,10 +93,7 @@ func (c *Config) CredentialPlaces() (headers, cookies []string) {
 // rest of the query. The value is nil if there is none, and never empty.
 func NextParameter(query []byte, name string) (value, rest []byte) {
 	for len(query) > 0 {
-		end := bytes.IndexAny(query, "&;")
-		if end < 0 {
-			end = len(query)
-		}
+		end := endOfParameter(query, name)
 		if sent, value, hasValue := bytes.Cut(query[:end], []byte("=")); hasValue && SimilarName(sent, name) {
 			if len(value) > 0 {
 				return value, query[end:]

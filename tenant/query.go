@@ -20,8 +20,8 @@ func (r *rule) findQuery(f *Found, query []byte) bool {
 		// Ruby, Perl and older versions of Python also separate parameters with ";".
 		for rest := parameter; len(rest) > 0; {
 			isFirst := len(rest) == len(parameter)
-			var part []byte
-			part, rest, _ = bytes.Cut(rest, []byte(";"))
+			part := rest[:endOfParameter(rest, string(r.query))]
+			rest = rest[min(len(part)+1, len(rest)):]
 			if len(part) < len(r.query) {
 				continue
 			}
@@ -43,6 +43,22 @@ func (r *rule) findQuery(f *Found, query []byte) bool {
 		return f.ambiguous
 	}
 	return found
+}
+
+// endOfParameter returns the length of the first one in a query, which a ";" ends too. But PHP takes that for a part of the name, and
+// ignores it in "tok%00;=a".
+func endOfParameter(query []byte, name string) int {
+	next := func(from int, separators string) int {
+		if at := bytes.IndexAny(query[from:], separators); at >= 0 {
+			return from + at
+		}
+		return len(query)
+	}
+	end := next(0, "&;")
+	if end < len(query) && query[end] == ';' && bytes.IndexByte(query[:end], '=') < 0 && SimilarName(query[:end+1], name) {
+		return next(next(end, "&="), "&;")
+	}
+	return end
 }
 
 // addReading stores a name that members could read, or marks the name as ambiguous

@@ -91,7 +91,7 @@ services:
 	for arrays, status := range map[int]int{8: 200, 9: 401} { // more are not searched
 		s.expect(t, "GET api.test/"+bearer+guest+"\nCookie: "+strings.Repeat("tok[a] ", arrays)+"a=b", status)
 	}
-	for _, form := range []string{"[tok]=", "tok=;"} {
+	for _, form := range []string{"[tok]=", "tok=;", "tok%00;=", "tok[];a;b="} {
 		s.expect(t, "GET api.test/?"+form+forged+bearer+guest, 401)
 	}
 	for _, form := range []string{"Token ", "Basic eA==, Bearer ", "x"} {
