@@ -26,6 +26,7 @@ import (
 	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/app/order"
+	"jetway/internal/command"
 	"jetway/internal/compat"
 	"jetway/internal/problem"
 )
@@ -83,6 +84,7 @@ type client struct {
 	baseURL       string
 	addressSource string // where the address comes from, for errors; empty: --admin
 	http          http.Client
+	beforeChange  func() // nil: there is nothing to do
 
 	tokenFile, caFile, certFile, keyFile string    // flags
 	token                                string    // sent with each request over TCP; empty: none
@@ -122,6 +124,7 @@ func clientFlags(c *cobra.Command) *client {
 // setUp finds the admin socket of the wanted Jetway. If this user cannot open it,
 // the client uses the address of the admin API instead.
 func (cl *client) setUp(stderr io.Writer) error {
+	cl.beforeChange = command.SurviveClosedPipes // the exit code must say how it went, and one of several steps must go on
 	cl.http = http.Client{Timeout: clientTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if cl.progress != nil {
@@ -224,6 +227,9 @@ func (cl *client) callWithBody(ctx context.Context, method, path string, body an
 // request sends a request with body as JSON; nil: no body. It returns the response with
 // any status. A command that waits repeats a request that Jetway was too busy to begin.
 func (cl *client) request(ctx context.Context, method, path string, body any) (status int, text []byte, err error) {
+	if method != http.MethodGet && cl.beforeChange != nil {
+		cl.beforeChange()
+	}
 	for start, said := time.Now(), ""; ; {
 		status, text, err = cl.requestOnce(ctx, method, path, body)
 		isBusy := status == http.StatusServiceUnavailable && decodeError(status, text).Code == problem.Busy

@@ -11,7 +11,6 @@ import (
 
 	"jetway/app/admin"
 	"jetway/app/order"
-	"jetway/internal/command"
 )
 
 // addOrderCommands adds the commands of package order. Those that are below no other one go into a group of root.
@@ -80,9 +79,6 @@ func orderCommand(spec order.Command) *cobra.Command {
 		cl.http.Timeout = admin.LongRequestTimeout + time.Minute // Jetway has its own
 		cl.progress = startProgress(c.ErrOrStderr(), "waiting for all load balancers")
 		defer cl.progress.end()
-		if spec.PrintsValue {
-			command.SurviveClosedPipes()
-		}
 		v := spec.Op.NewResponse()
 		return cl.callAndPrint(c, output, spec.Op.Method, withQuery(path, q), v, func() error {
 			for _, line := range spec.Print(v) {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"jetway/app/admin"
+	"jetway/internal/command"
 )
 
 func upgradeCommand() *cobra.Command {
@@ -48,6 +49,7 @@ WebSocket ends. Like "jetway reload", this applies all that waits.`,
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		o.TimeoutSeconds = timeout.Seconds()
 		cl.http.Timeout = 0 // Jetway has its own
+		command.SurviveClosedPipes()
 		if output != outputJSON && !o.IfNeeded {
 			fmt.Fprintln(c.OutOrStdout(), "starting the new process; the old one continues until it is ready")
 		}
