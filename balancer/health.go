@@ -7,7 +7,7 @@ import "time"
 // a connection fails.
 type HealthConfig struct {
 	// kind of the health check: a connection, a GET request, the health service of gRPC, a TLS handshake, or none. With `tcp`, gRPC servers
-	// can log the probe during long calls as an error, and a member that answers requests without errors is not checked, so one that only closes its port stays in use
+	// can log the probe during long calls as an error, and a member that answers requests without errors is not checked, so one that only closes its port stays in use. With TLS 1.3, `tls` notices that a member refuses Jetway's certificate only after requests have failed. If a member wants a name, give `tls` the key `member_tls.server_name`, and `http` also `host`
 	Type CheckType `key:"type" words:"tcp,http,grpc,tls,none" default:"tcp"`
 	// the port for checks, such as that of a management interface; it gets HTTP/1.1, except with type grpc
 	Port uint16 `key:"port,optional" missing:"that of requests"`

@@ -20,7 +20,7 @@ type CacheConfig struct {
 	TTL time.Duration `key:"ttl" default:"5m" min:"1ms"`
 	// how long Jetway remembers that a tenant does not exist
 	NegativeTTL time.Duration `key:"negative_ttl" default:"10s" min:"1ms"`
-	// longest wait of a request for a lookup
+	// longest wait of a request for a lookup. After `jetway tenants refresh`, a slower directory gives keys 503, and leaves own hosts with their former tenant
 	Timeout time.Duration `key:"timeout" default:"250ms" min:"1ms" max:"10s"`
 	// largest number of tenants in the cache
 	Entries int `key:"entries" default:"1000000" min:"1000" max:"100000000"`

@@ -17,9 +17,9 @@ type Rule struct {
 	Host string `key:"host,optional"`
 	// name of a header; accepted only from trusted_proxies, and removed from all other requests
 	Header string `key:"header,optional" is:"header field"`
-	// name of a cookie; accepted only from trusted_proxies. A request gets 400 if a similar name, such as `Org.id` for `org_id`, has another tenant
+	// name of a cookie; accepted only from trusted_proxies. A request gets 400 if a similar name, such as `Org.id` for `org_id`, or the name within another cookie, has anything but the same tenant
 	Cookie string `key:"cookie,optional"`
-	// name of a query parameter; used only if no other rule finds a name. Members can miss it after 1,000 others, or read an array for `org[x]`. Jetway reads no body, so an application that also takes the name from a form must go by `X-Tenant-Name`
+	// name of a query parameter; used only if no other rule finds a name. Members can miss it after 1,000 others, or read an array for `org[x]`. Use a name without brackets. Jetway reads no body, so an application that also takes the name from a form must go by `X-Tenant-Name`
 	Query string `key:"query,optional"`
 	// a claim of a verified [token](credentials.md#tokens); one with padding (`=`) gets 401
 	JWT *JWT `key:"jwt"`

@@ -34,7 +34,7 @@ type configComparison struct {
 }
 
 func (a *configComparison) addFlags(c *cobra.Command) {
-	c.Flags().StringVar(&a.against, "against", "", "show what the file would change in the running Jetway (`live`) or in another file")
+	c.Flags().StringVar(&a.against, "against", "", "show what the file would change in the running Jetway (`live`) or in another file; empty: compare nothing")
 	c.Flags().IntVar(&a.movedTenantsMax, "max-moved-tenants", -1, "with --against: fail if more than `N` tenants would move to another domain")
 	c.Flags().StringVar(&a.client.address, "admin", "", "with --against live: `address` of the admin API (default: admin.address of the file)")
 	a.client.addAuthFlags(c, "with --against live: ")

@@ -109,7 +109,8 @@ The ten commands of a first month:
   tenants remove  Delete a tenant
 
 docs/guide.md walks through that month, including the backup. In the output of
-all commands, times without a zone are local.
+all commands, times without a zone are local; a rule in TZ, such as JST-9, counts as
+UTC. A command that has RUNTIME_DIRECTORY looks for the admin socket only there.
 
 Exit codes: 0 success, 1 failure, 2 the command line is wrong or a second signal
 ended the process.`

@@ -42,6 +42,8 @@ it is a CSV file. They keep its form and comments. Jetway need not run for this.
 If it runs, it uses a change within two seconds. "jetway apply" copies the file
 to the other load balancers. They fail if another program changes the file
 meanwhile, but one that saves later can undo them. A missing file counts as new.
+With few tenants, two quick commands can add up to a large change, which waits for
+"jetway reload". Only the store refuses a name whose host another service has.
 An edit prints no JSON. Run it as root or as the user of Jetway: otherwise the file
 gets another owner, and Jetway may be unable to read it.
 

@@ -20,6 +20,8 @@ replaces those of the same name: all of them, or none if something is wrong.
 Tenants keep that for which a table has no column, such as their plan or hosts.
 In YAML, the same holds for a key that no tenant has. An old list without IDs
 makes deleted and renamed tenants anew. Only the first mistake is reported.
+It does not warn if two tenants swap their IDs, and so their orders and bills.
+Jetway then refuses the file if they have keys, and after a restart these keys.
 
 To change from YAML to a table, import the whole file into an empty one. Only then
 new names keep their API keys, so check that their IDs are the same. Jetway can

@@ -56,7 +56,7 @@ CSV lacks long_work_seconds.`,
 	c.Flags().String("to", "", "the last month or day, or the `time` of the end (default: now)")
 	c.Flags().String("tenant", "", "only the tenant that has this `name`, or has had it last")
 	c.Flags().BoolVar(&partial, "partial", false, "print the numbers also if some are missing")
-	c.Flags().StringVar(&folder, "folder", "", "read only this `folder`, state_dir/usage of a load balancer that need not run; do not merge copies from before and after a restore")
+	c.Flags().StringVar(&folder, "folder", "", "read only this `folder`, state_dir/usage of a load balancer that need not run; do not merge copies from before and after a restore; empty: ask the running one")
 	find := c.PreRunE
 	c.PreRunE = func(c *cobra.Command, args []string) error {
 		if folder != "" {

@@ -46,7 +46,7 @@ right, Jetway orders the certificate. From then on, it checks the host by itself
 
 If a new tenant in a database or service has the name of a deleted one, run
 "jetway tenants refresh" first. While the directory is down, the command tries
-again for 15 minutes.`,
+again for 15 minutes. A peer whose own lookup fails keeps its cached owner until ttl.`,
 			Example: "  jetway tenants check acme shop.acme.com",
 			Print:   func(r Response) []string { return HostLines(&r.(*HostResult).Status) }}},
 	}

@@ -170,7 +170,8 @@ on. If the directory has a stricter state, that one counts.
 
 A load balancer that lacks the tenant, as with a new folder or while the directory
 is down, gives the state to its name. Run "jetway tenants refresh" before a rename,
-or the state stays with the name.
+or the state stays with the name. After a rename in an outage, it can miss the
+tenant until the next refresh.
 
 A state counts only for requests in which the service finds the tenant. Lists
 show the state for all services, even if each service has its own. The first line of
