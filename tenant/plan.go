@@ -48,7 +48,7 @@ type Plan struct {
 	Guaranteed int `key:"guaranteed" max:"100000"`
 	// what a tenant may use on a day of UTC; after that it gets 429 with the end of the day in `Retry-After`, for which some client libraries wait; see [quotas](usage.md#quotas)
 	Daily Quota `key:"daily_quota"`
-	// the same for a month of UTC. A peer that starts with an old folder can grant a used quota again until it has the figures of the others
+	// the same for a month of UTC. A peer that starts with an old folder can grant a used quota again until it has the figures of the others. The bytes of refused requests count if they have a valid credential, also from a blocked address
 	Monthly Quota `key:"monthly_quota"`
 	// the same for a minute, only for amounts
 	Minute AmountQuota `key:"minute_quota"`

@@ -18,7 +18,7 @@ type JWT struct {
 	Issuer string `key:"issuer,required"`
 	// one text or a list; the `aud` of a token must have one of them
 	Audiences []string `key:"audience,optional" is:"texts" missing:"require must name a value"`
-	// `CLAIM: value`, such as `client_id: web`; a token must have each claim with this value, or one of a list; `"*"` is any value
+	// `CLAIM: value`, such as `client_id: web`; a token must have each claim with this value, or one of a list; `"*"` is any value. It does not tie an issuer to a tenant, because the claim can list others too: **each issuer can name any tenant**, so a customer's own one needs `{tenant}` in `issuer`
 	Required map[string][]string `key:"require,optional" is:"claims"`
 	// the claim with the tenant, or with [several](credentials.md#users-of-several-tenants); a nested one is written like `/org/name`
 	Claim string `key:"claim,optional" missing:"only {tenant} in the issuer counts"`

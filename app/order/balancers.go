@@ -78,7 +78,12 @@ remove its address everywhere, run "jetway upgrade" there, and stop it: it then
 hands its usage over.
 
 If a restore of the database later loses usage of a forgotten one, the bills for
-that time always warn.`,
+that time always warn.
+
+Run it while all others are connected. One that hears of it only after the forgotten
+one has returned takes that off the list again, until it next connects; orders and
+bills then miss it silently. Sign-ups at a new folder wait until its address is removed.
+If it returns beside a new one with its name, bills at each ask you to forget the other.`,
 		Example: "  jetway peers forget lb3",
 		Print:   func(r Response) []string { return []string{r.(*Forgotten).Name + " is no longer listed"} }}}}
 }
