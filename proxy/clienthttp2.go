@@ -53,7 +53,7 @@ func (c *clientConn) startHTTP2(cfg *activeConfig) {
 	rules := c.headerRulesFor(cfg) // its streams copy them
 	tcp.LimitUnsent(c.socket, http2Unsent)
 	c.server.stats.http2Connections.Add(1)
-	c.http2.Store(http2.NewServer(&frameTransport{conn: c}, c.socket, http2.Config{IsShared: rules.Trusted,
+	c.http2.Store(http2.NewServer(&frameTransport{conn: c}, c.socket, http2.Config{IsShared: rules.Trusted, WindowMax: c.server.memory.uploadWindow(),
 		HeaderBytes: cfg.Limits.HeaderBytes, HeaderFields: cfg.Limits.HeaderFields, Streams: cfg.Limits.StreamsPerConnection, Buffers: &c.server.buffers, Yields: c.server.yieldsCPU,
 		SmallBuffers: &c.server.smallHeadBuffers, OutputBuffers: &c.server.frameBuffers, Serve: c.serveStream, Go: func(t task) { c.server.workers.serve(c.shardKey, t) }}))
 }

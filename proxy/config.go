@@ -175,7 +175,7 @@ type Limits struct {
 	UploadsPerSource int `key:"uploads_per_source" default:"50"`
 	// Jetway closes a client connection after this many requests; 0: no limit
 	RequestsPerConnection int `key:"requests_per_connection"`
-	// largest number of requests at a time on one connection with HTTP/2 or HTTP/3; a gRPC client with more calls waits until one ends. If memory is short, one slow stream can close its whole HTTP/2 connection
+	// largest number of requests at a time on one connection with HTTP/2 or HTTP/3; a gRPC client with more calls waits until one ends. If memory is short, one slow stream can close its whole HTTP/2 connection. An upload can keep 16 MiB, or a 125th of the memory; one by HTTP/3 8 MiB
 	StreamsPerConnection int `key:"streams_per_connection" default:"128" min:"1" max:"10000"`
 	// largest number of upgraded connections (WebSocket); 0: no limit
 	Upgrades int `key:"upgrades"`

@@ -65,6 +65,7 @@ type Config struct {
 	HeaderBytes   int           // largest size of the headers of a message
 	HeaderFields  int           // largest number of headers
 	Streams       int           // how many requests of a client Jetway serves at a time, including cancelled ones that it still works on
+	WindowMax     int           // up to which the window of a client's stream grows; 0: windowMax
 	IsShared      bool          // the client is a proxy, so the invalid requests of one user must not end those of all
 	Scheme        string        // of the requests to a member, http or https
 	Expected      Limits        // what a member will probably say; zero: nothing is known

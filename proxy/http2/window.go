@@ -1,5 +1,7 @@
 package http2
 
+import "cmp"
+
 // receiveWindow is how much data the other side may send. It grows while the data is
 // read quickly: over a long distance, a small window would make uploads slow. It shrinks
 // while much of the data waits, because a smaller one would be as fast.
@@ -53,7 +55,7 @@ func (s *Stream) returnWindowLocked() {
 	c, w := s.conn, &s.window
 	c.grown -= w.size - w.sizeMin
 	if c.config.Serve != nil {
-		w.sizeMax = max(w.size, min(w.sizeMin+(windowsMax-c.grown)/2, windowMax))
+		w.sizeMax = max(w.size, min(w.sizeMin+(windowsMax-c.grown)/2, cmp.Or(c.config.WindowMax, windowMax), windowMax))
 	}
 	if n := w.grant(s.in.size); n > 0 {
 		c.output.addNumbers(windowUpdateFrame, s.id, uint32(n))

@@ -50,6 +50,28 @@ func TestStalledStreams(t *testing.T) {
 	})
 }
 
+// TestWindowMax: with little memory, a fast client must wait for a slow member, instead of losing its connection.
+func TestWindowMax(t *testing.T) {
+	for most, want := range map[int]int{0: 8 * streamWindow, 1: streamWindow, 3 * streamWindow: 3 * streamWindow} {
+		synctest.Test(t, func(t *testing.T) {
+			sizes := make(chan int, 1)
+			c := connect(t, func(s *Stream) {
+				s.conn.mu.Lock()
+				s.conn.config.WindowMax, s.window.left = most, 0 // as if a whole window had been read
+				s.returnWindowLocked()
+				sizes <- s.window.size
+				s.conn.mu.Unlock()
+			})
+			s := c.Open(0)
+			defer s.Close()
+			io.WriteString(s, "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1000000000\r\n\r\n")
+			if got := <-sizes; got != want {
+				t.Errorf("with at most %d, the window has %d bytes, want %d", most, got, want)
+			}
+		})
+	}
+}
+
 // TestCancels: a client may cancel any number of requests for which it has waited.
 func TestCancels(t *testing.T) {
 	for wait, flood := range map[time.Duration]bool{honestWait: false, honestWait / 2: true} {
