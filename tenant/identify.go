@@ -17,7 +17,7 @@ type Rule struct {
 	Host string `key:"host,optional"`
 	// name of a header; accepted only from trusted_proxies, and removed from all other requests
 	Header string `key:"header,optional" is:"header field"`
-	// name of a cookie; accepted only from trusted_proxies. A request gets 400 if a similar name, such as `Org.id` for `org_id`, or the name within another cookie, has anything but the same tenant
+	// name of a cookie; accepted only from trusted_proxies. A request gets 400 if a similar name, such as `Org.id` for `org_id`, or the name within another cookie, has anything but the same tenant. Alone, the name in another case is no tenant, although ASP.NET reads it
 	Cookie string `key:"cookie,optional"`
 	// name of a query parameter; used only if no other rule finds a name. Members can miss it after 1,000 others, or read an array for `org[x]`. Use a name without brackets. Jetway reads no body, so an application that also takes the name from a form must go by `X-Tenant-Name`
 	Query string `key:"query,optional"`
@@ -356,7 +356,7 @@ func (r *rule) findField(f *Found, fields Fields) (found bool) {
 		return found
 	}
 	for v, next := fields.Field(name, 0); next >= 0; v, next = fields.Field(name, next) {
-		r.findSimilarCookies(f, v)
+		r.findSimilarCookies(f, v, found)
 	}
 	return found || f.ambiguous
 }

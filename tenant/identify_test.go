@@ -85,7 +85,9 @@ func TestFind(t *testing.T) {
 	cookie(true, "?", "Cookie", "tenant=acme; tenant=t2")
 	cookie(true, "?", "Cookie", "tenant=acme", "Cookie", "tenant=t2")
 	cookie(true, "", "Cookie", "tenant=")
-	for _, other := range []string{"Tenant=t2", "%74enant=t2", "tenant =t2", "tenant[]=t2", `TENANT="t2"`, "a=b tenant=t2", "a=b,tenant=t2"} {
+	cookie(true, "-", "Cookie", "Tenant=acme")            // cookie names have a case
+	cookie(true, "?", "Cookie", "Tenant=t2; tenant=acme") // but not for ASP.NET
+	for _, other := range []string{"%74enant=t2", "tenant =t2", "tenant[]=t2", `TENANT[0]="t2"`, "a=b tenant=t2", "a=b,tenant=t2"} {
 		cookie(true, "?", "Cookie", other) // none for some
 		cookie(true, "?", "Cookie", other+"; tenant=acme")
 		cookie(true, "?", "Cookie", "tenant=acme", "Cookie", other)
@@ -228,7 +230,7 @@ func TestResolveAllocatesNothing(t *testing.T) {
 		t.Fatalf("%v allocations, id %d", n, found.ID)
 	}
 	cookies := []byte("a=b c=d; Tenant=acme")
-	if n := testing.AllocsPerRun(100, func() { r.defaultIdentifier.rules[1].findSimilarCookies(&found, cookies) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { r.defaultIdentifier.rules[1].findSimilarCookies(&found, cookies, true) }); n != 0 {
 		t.Fatalf("%v allocations for cookies", n)
 	}
 	byQuery := mustIdentifier(t, Rule{Query: "tenant"})

@@ -101,14 +101,17 @@ func isCookieGap(c byte) bool { return c <= ' ' || c == ',' || c == '"' || c >= 
 
 // findSimilarCookies marks the name as ambiguous if a member could read another one in a Cookie header. Members trim, cut and
 // unescape values in their own ways, so a cookie that only some of them see must have exactly the name that Jetway has found.
-func (r *rule) findSimilarCookies(f *Found, header []byte) {
-	for cookie := range bytes.SplitSeq(header, []byte(";")) {
+func (r *rule) findSimilarCookies(f *Found, header []byte, isFound bool) {
+	for len(header) > 0 {
+		var cookie []byte
+		cookie, header, _ = bytes.Cut(header, []byte(";"))
 		_, afterOwn := cookieValue(cookie, r.cookie)
 		isFirst := true
 		ReadCookieLeniently(cookie, func(sent, value []byte) bool {
 			var other Found
 			switch {
 			case !SimilarName(sent, string(r.cookie)), !isFirst && beginsWithForm(value):
+			case !isFound && bytes.EqualFold(sent, r.cookie) && !bytes.Equal(sent, r.cookie): // alone, it can be a cookie of another meaning
 			case isFirst && afterOwn != nil: // if it is invalid, the tenant is unknown
 				other.setName(bytes.Trim(bytes.TrimSpace(value), `"`))
 				f.ambiguous = f.ambiguous || !bytes.Equal(other.Name(), f.Name()) || bytes.IndexByte(value, '\\') >= 0
