@@ -20,7 +20,7 @@ type Rule struct {
 	SplitByRequest bool `key:"split_by" words:"tenant,request"`
 	// the sub-domain of the tenant's domain that gets the request; its `listeners` and `allow_from` apply too; without it, a `domain` that does not list the host uses `worker`
 	SubDomain string `key:"sub_domain,optional" is:"name" missing:"that of the host"`
-	// its requests are [served although](tenant-settings.md#paths-that-stay-open) the tenant is suspended, or has used up a quota; read-only and maintenance always count
+	// its requests are [served although](tenant-settings.md#paths-that-stay-open) the tenant is suspended, or has used up a quota; read-only and maintenance always count. A narrower rule without this key does not close its path for another case or a rewrite
 	OpenWhen []string `key:"open_when,optional" words:"suspended,over_quota"`
 	// work: its requests keep a worker busy for [as long as they last](sharing.md#long-requests); idle: they only wait, like long polls
 	Long string `key:"long_requests,optional" words:"work,idle" missing:"Jetway finds out"`

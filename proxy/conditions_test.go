@@ -200,3 +200,13 @@ func TestPortPlaceholder(t *testing.T) {
 	}
 	start(t, plan{services: services}).want("GET a.test:8443/\nX-Forwarded-Port: 7443"+https, "http:8280;")
 }
+
+// TestGuardSeesQueryInPath: for Fastify 4, the path ends and the query begins at the first semicolon.
+func TestGuardSeesQueryInPath(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path: /login, basic_auth: users}, {path_prefix: /admin, basic_auth: users},
+    {path_prefix: /admin/public, basic_auth: off}, {path_regex: "^/reports/[^/]+/export$", respond: 403}, {query_params: {do: delete}, respond: 403},
+    {query_params: {plain: "1"}, respond: {status: 202}}]}`})
+	s.wantStatuses(map[string]string{"/login;/x": "400", "/admin;/public": "400", "/reports/1/export;/x": "400", "/a;do=delete": "403", "/a;b&do=delete": "403",
+		"/login;jsessionid=1": "401", "/admin;a/b": "401", "/admin/public;a/b": "200", "/admin/public/b;jsessionid=1": "200", "/a;b/login": "200", "/a;do=list": "200", "/a;plain=1": "200"})
+}

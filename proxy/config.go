@@ -80,7 +80,7 @@ type ListenerConfig struct {
 	// a TCP proxy in front of Jetway has ended TLS, so all clients of this listener count as clients with HTTPS
 	TLSInFront bool `key:"tls_in_front"`
 	// every connection begins with a PROXY protocol header, version 1 or 2, with the client's address; version 2 can also
-	// say that the client uses TLS, if it has TCP addresses. `trusted_proxies` then applies to that address, and not to the sender. Without this key, such a header gets 400
+	// say that the client uses TLS, if it has TCP addresses, and `X-Forwarded-Port` is then the port in the header. `trusted_proxies` then applies to that address, and not to the sender. Without this key, such a header gets 400
 	ProxyProtocol bool `key:"proxy_protocol"`
 	// clients that may use HTTP/2: `tls`: those with TLS; `always`: also those without TLS that begin with HTTP/2, such as
 	// gRPC clients; `never`: none. Members get their header names in lower case, and a GET that only a later frame ends with an empty chunked body. If a response ends before its upload, Jetway resets the stream 250 ms later; Java 17, httpx and rarely curl 7.88 can then hang. Control characters in a member's header stay, so curl refuses that response

@@ -80,7 +80,7 @@ func (m *memoryBudget) start(limit int64) {
 // percent returns a share of the memory limit.
 func (m *memoryBudget) percent(n int64) int64 { return cgroup.PercentOf(m.limit, n) }
 
-// uploadWindow returns how much of an upload by HTTP/2 may wait for its member, so that 50 fast ones fit into clientsPercent; 0: unknown.
+// uploadWindow returns how much of an upload by HTTP/2 may wait for its member, so that the bodies of 50 fast ones fit into clientsPercent; 0: unknown.
 func (m *memoryBudget) uploadWindow() int { return int(min(m.percent(clientsPercent)/50, 1<<30)) }
 
 // clientMemory estimates the memory of all client connections and requests.

@@ -11,7 +11,7 @@ import (
 type Rule struct {
 	// fixed segments, then `{tenant}`; with `**` at the beginning it matches anywhere in the path.
 	// A path in `rules` reserves no name, so refuse names such as `admin` in your own sign-up.
-	// The first match in a path counts. Fixed segments count only in this case, so an application that ignores case must go by `X-Tenant-Name`, and so must one that reads `acme.json` as `acme`, like Rails, or that keeps empty segments, like Jetty
+	// The first match in a path counts. Fixed segments count only in this case, so an application that ignores case, like Express, must go by `X-Tenant-Name`, and so must one that reads `acme.json` as `acme`, like Rails, or that keeps empty segments, like Jetty
 	Path string `key:"path,optional" is:"path pattern"`
 	// such as `{tenant}.apps.example.com`, where the tenant can be several labels
 	Host string `key:"host,optional"`
@@ -262,7 +262,7 @@ func (r *rule) find(f *Found, req *Request) bool {
 	var ok bool
 	switch {
 	case r.query != nil:
-		return r.findQuery(f, req.Query)
+		return r.findQuery(f, req)
 	case r.suffix != nil:
 		value, ok = r.hostValue(req.Host)
 	case r.isPath():

@@ -74,6 +74,11 @@ func TestFind(t *testing.T) {
 	header(true, "?", "X-Tenant", "acme", "X-Tenant", "t2") // members could use either of them
 	f(Rule{Header: "X-Tenant"}, Request{Trusted: true}, "-")
 
+	for target, want := range map[string]string{"/a;org=t2": "?", "/a;b=c&org=t2?org=t1": "?", "/a;org=t1?org=t1": "t1", "/a;jsessionid=1?org=t1": "t1", "/a&org=t2": "-"} {
+		path, query, _ := strings.Cut(target, "?")
+		f(Rule{Query: "org"}, Request{Path: []byte(path), Query: []byte(query)}, want)
+	}
+
 	cookie := func(trusted bool, want string, list ...string) {
 		t.Helper()
 		f(Rule{Cookie: "tenant"}, Request{Fields: fields(list), Trusted: trusted}, want)

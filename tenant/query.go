@@ -8,34 +8,36 @@ import "bytes"
 // different ways: some take the first value, others the last. Otherwise Jetway could
 // choose the member by one tenant, and the member would serve another one. So the
 // name is ambiguous if any usual framework could read a different one.
-func (r *rule) findQuery(f *Found, query []byte) bool {
+func (r *rule) findQuery(f *Found, req *Request) bool {
 	found, readings := false, 0
 	add := func(value []byte) {
 		f.addReading(value, readings == 0)
 		readings++
 	}
-	for len(query) > 0 {
-		var parameter []byte
-		parameter, query, _ = bytes.Cut(query, []byte("&"))
-		// Ruby, Perl and older versions of Python also separate parameters with ";".
-		for rest := parameter; len(rest) > 0; {
-			isFirst := len(rest) == len(parameter)
-			part := rest[:endOfParameter(rest, string(r.query))]
-			rest = rest[min(len(part)+1, len(rest)):]
-			if len(part) < len(r.query) {
-				continue
-			}
-			name, value, hasValue := bytes.Cut(part, []byte("="))
-			if !SimilarName(name, string(r.query)) {
-				continue
-			}
-			if isFirst && hasValue && sameSegment(name, r.query) {
-				found = true
-				if len(part) < len(parameter) {
-					add(parameter[len(name)+1:])
+	for i, query := range [...][]byte{req.Query, QueryInPath(req.Path)} {
+		for len(query) > 0 {
+			var parameter []byte
+			parameter, query, _ = bytes.Cut(query, []byte("&"))
+			// Ruby, Perl and older versions of Python also separate parameters with ";".
+			for rest := parameter; len(rest) > 0; {
+				isPlain := i == 0 && len(rest) == len(parameter)
+				part := rest[:endOfParameter(rest, string(r.query))]
+				rest = rest[min(len(part)+1, len(rest)):]
+				if len(part) < len(r.query) {
+					continue
 				}
+				name, value, hasValue := bytes.Cut(part, []byte("="))
+				if !SimilarName(name, string(r.query)) {
+					continue
+				}
+				if isPlain && hasValue && sameSegment(name, r.query) {
+					found = true
+					if len(part) < len(parameter) {
+						add(parameter[len(name)+1:])
+					}
+				}
+				add(value)
 			}
-			add(value)
 		}
 	}
 	if readings > 0 && !found { // only some members find a name
@@ -43,6 +45,12 @@ func (r *rule) findQuery(f *Found, query []byte) bool {
 		return f.ambiguous
 	}
 	return found
+}
+
+// QueryInPath returns what follows the first ";" of a path. For Fastify 4, the query begins there.
+func QueryInPath(path []byte) []byte {
+	_, query, _ := bytes.Cut(path, []byte(";"))
+	return query
 }
 
 // endOfParameter returns the length of the first one in a query, which a ";" ends too. But PHP takes that for a part of the name, and

@@ -25,7 +25,10 @@ One with its own login must not pass its Authorization header on.
 It must send the Host of admin.address, and speak HTTPS to browsers, or logins
 fail. From this machine, its clients can read all that needs no token here.
 
-While a service is in maintenance, only a tenant's own page says so, not the list.`,
+While a service is in maintenance, only a tenant's own page says so, not the list.
+The page of a former or unknown name shows the default domain, also if it is refused,
+and no hint of a rename. Usage there can be 20 seconds old. Requests at admin.host
+count under the empty name.`,
 		Example: "  jetway dashboard",
 		Args:    noArguments,
 	}

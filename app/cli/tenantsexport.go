@@ -37,6 +37,7 @@ func tenantsExport() *cobra.Command {
 		Long: `Writes all tenants of the store to a .csv file, with their states, hosts and
 settings. The hashes of their API keys go to api-keys.csv in the same folder.
 "jetway tenants import" reads both into a store. Jetway need not run for this.
+But then it does not warn that the folder can lack later changes of peers.
 An import refuses a tenant whose own quota names a service or amount that is gone.
 "jetway status" warns of those; correct them first.
 

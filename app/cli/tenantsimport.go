@@ -35,6 +35,7 @@ gives them an ID, and their earlier usage gets that only after their next reques
 The store also takes the columns that "jetway tenants export" writes, and the keys
 of api-keys.csv in the same folder, unless that belongs to other tenants.
 It checks 5,000 rows at a time, so move a host to another tenant in a smaller file.
+Its notes count for each such part.
 Of their first 500 new names, it notes those that "jetway tenants add" refuses.
 
 Do not import the export of a test system into production. Both then give out the

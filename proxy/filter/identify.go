@@ -212,8 +212,10 @@ func (id *identify) check(x *Exchange) (refusal *Reply) {
 	}
 	for _, p := range id.places {
 		if p.kind == inQuery {
-			for value, rest := tenant.NextParameter(x.Request.Query, p.name); value != nil; value, rest = tenant.NextParameter(rest, p.name) {
-				found(p, tokenInQuery(value))
+			for _, query := range [...][]byte{x.Request.Query, tenant.QueryInPath(x.Request.Path)} {
+				for value, rest := tenant.NextParameter(query, p.name); value != nil; value, rest = tenant.NextParameter(rest, p.name) {
+					found(p, tokenInQuery(value))
+				}
 			}
 			continue
 		}

@@ -10,22 +10,26 @@ import (
 // This file is about paths that members can read in other ways than a rule. A guard counts for each spelling of its paths.
 
 // spelling is a normalised path for which some members take that of a request. A last slash means nothing to Express and Rails.
-// For nginx and Apache, a semicolon is a part of a name.
+// For nginx and Apache, a semicolon is a part of a name, and for Fastify 4 the end of the path.
 type spelling struct {
 	path      []byte // nil: there is none
 	onlySlash bool   // nothing else differs
+	isCut     bool   // it is the beginning, so a narrower rule for the whole path lifts none of its guards
 	addsSlash bool   // only rules with a path count for it, because an expression such as /$ would match all requests
 }
 
 // spellings returns the others for a path, which normal has from normalize.
-func (index *ruleIndex) spellings(sent, normal []byte) (list [3]spelling) {
+func (index *ruleIndex) spellings(sent, normal []byte) (list [4]spelling) {
 	countsSlash := index.all[0].number == 0 // Kubernetes wants it exact
 	if short, has := bytes.CutSuffix(normal, []byte("/")); has && len(short) > 0 && !countsSlash {
 		list[0] = spelling{path: short, onlySlash: true}
 	} else if !has && len(index.exact) > 0 && !countsSlash {
 		list[0] = spelling{path: append(normal, '/'), onlySlash: true, addsSlash: true}
 	}
-	if bytes.IndexByte(sent, ';') >= 0 {
+	if at := bytes.IndexByte(sent, ';'); at >= 0 {
+		if bytes.IndexByte(sent[at:], '/') >= 0 {
+			list[3] = spelling{path: tenant.AppendNormalPath(nil, sent[:at]), isCut: true}
+		}
 		list[1].path = tenant.AppendNormalPath(nil, bytes.ReplaceAll(sent, []byte(";"), []byte("%3B")))
 		if short, has := bytes.CutSuffix(list[1].path, []byte("/")); has && !countsSlash {
 			list[2].path = short
@@ -72,7 +76,7 @@ func (index *ruleIndex) findInAllSpellings(x *Exchange, sent []byte) (r *rule, a
 		switch {
 		case index.passesGuardByValue(x, r, s.path), other != r && index.passesGuardByValue(x, other, s.path):
 			return r, true
-		case other == nil, other == r, s.onlySlash && r != nil && r.Match.Path != "", other.matches(x, path), !x.lacksGuard(r, other):
+		case other == nil, other == r, s.onlySlash && r != nil && r.Match.Path != "", !s.isCut && other.matches(x, path), !x.lacksGuard(r, other):
 		case s.onlySlash && (other.Filters.Refuses() || !x.replacesGuard(other) && !x.lacksGuard(other, r)):
 			r = other
 		default:

@@ -20,11 +20,20 @@ type reading struct {
 	isCut       bool // it is a plain one, up to a semicolon
 }
 
-// readings returns the parameters of the query, also as Ruby, Perl and older Python separate them.
+// readings returns the parameters of the query, also as Ruby, Perl and older Python separate them, and those in the path.
 func (x *Exchange) readings(yield func(reading) bool) {
-	for parameter := range bytes.SplitSeq(x.Request.Query, []byte("&")) {
-		if name, value, _ := bytes.Cut(parameter, []byte("=")); !yield(reading{name: name, value: value, isPlain: true}) {
-			return
+	if readQuery(x.Request.Query, true, yield) {
+		if inPath := tenant.QueryInPath(x.Request.Path); len(inPath) > 0 {
+			readQuery(inPath, false, yield)
+		}
+	}
+}
+
+// readQuery reports whether yield has taken all readings. isForAll says that all members take the text for the query.
+func readQuery(query []byte, isForAll bool, yield func(reading) bool) bool {
+	for parameter := range bytes.SplitSeq(query, []byte("&")) {
+		if name, value, _ := bytes.Cut(parameter, []byte("=")); !yield(reading{name: name, value: value, isPlain: isForAll}) {
+			return false
 		}
 		if bytes.IndexByte(parameter, ';') < 0 {
 			continue
@@ -32,11 +41,12 @@ func (x *Exchange) readings(yield func(reading) bool) {
 		isFirst := true
 		for part := range bytes.SplitSeq(parameter, []byte(";")) {
 			if name, value, _ := bytes.Cut(part, []byte("=")); !yield(reading{name: name, value: value, isCut: isFirst}) {
-				return
+				return false
 			}
 			isFirst = false
 		}
 	}
+	return true
 }
 
 // isNamed reports whether all members take it for this parameter.

@@ -94,6 +94,7 @@ services:
 	for _, form := range []string{"[tok]=", "tok=;", "tok%00;=", "tok[];a;b="} {
 		s.expect(t, "GET api.test/?"+form+forged+bearer+guest, 401)
 	}
+	s.expect(t, "GET api.test/a;tok="+forged+bearer+guest, 401)
 	for _, form := range []string{"Token ", "Basic eA==, Bearer ", "x"} {
 		s.expect(t, "GET api.test/?tok="+guest+"\nAuthorization: "+form+forged, 401)
 	}
