@@ -208,5 +208,9 @@ func TestGuardSeesQueryInPath(t *testing.T) {
     {path_prefix: /admin/public, basic_auth: off}, {path_regex: "^/reports/[^/]+/export$", respond: 403}, {query_params: {do: delete}, respond: 403},
     {query_params: {plain: "1"}, respond: {status: 202}}]}`})
 	s.wantStatuses(map[string]string{"/login;/x": "400", "/admin;/public": "400", "/reports/1/export;/x": "400", "/a;do=delete": "403", "/a;b&do=delete": "403",
-		"/login;jsessionid=1": "401", "/admin;a/b": "401", "/admin/public;a/b": "200", "/admin/public/b;jsessionid=1": "200", "/a;b/login": "200", "/a;do=list": "200", "/a;plain=1": "200"})
+		"/login;jsessionid=1": "401", "/admin;a/b": "401", "/admin/public;a/b": "200", "/admin/public/b;jsessionid=1": "200", "/a;b/login": "200", "/a;do=list": "200", "/a;plain=1": "200",
+		"/login/;/x": "400"})
+	s = start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, basic_auth: users, rules: [{path_regex: "[.]css$", basic_auth: off}, {path_prefix: /open, basic_auth: off},
+    {path_regex: "^/v/(.*)", basic_auth: off, url_rewrite: {replace_full_path: "/do/$1?mode=view"}}]}`})
+	s.wantStatuses(map[string]string{"/data;/x.css": "400", "/data;/x": "401", "/x.css;jsessionid=1": "200", "/open;v=1/x": "200", "/v/a;mode=edit&": "400", "/v/a;jsessionid=1": "200"})
 }

@@ -24,7 +24,7 @@ type JWT struct {
 	Claim string `key:"claim,optional" missing:"only {tenant} in the issuer counts"`
 	// no_tenant: a good token without the claim is a request without a tenant
 	ClaimIsOptional bool `key:"without_claim" words:"refuse,no_tenant"`
-	// issuer_id: the claim and `{tenant}` have the issuer's ID of the tenant, which Jetway looks up in the directory
+	// issuer_id: the claim and `{tenant}` have the issuer's ID of the tenant, which Jetway looks up in the directory; it has only the characters of a name, and a column of UUIDs also finds other spellings
 	IsIssuerID bool `key:"claim_is" words:"name,issuer_id"`
 	// header with the token, with or without `Bearer`
 	Header string `key:"header" is:"name" default:"Authorization"`

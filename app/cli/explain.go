@@ -43,7 +43,8 @@ without the new domain of a cutover.
 Under a filter, "it responds" means that Jetway responds itself. The result lacks
 the target of a redirect to HTTPS, the Retry-After of a login service, and any
 wait for a connection to a member. It names HSTS also for a host that gets none
-because it has no certificate yet.
+because it has no certificate yet. It gives no cause if the sub_domain of a rule
+refuses the client.
 
 The running Jetway decides as for a real request. With --offline the decision
 uses only the configuration file: it knows only static members and does not

@@ -44,7 +44,7 @@ COMMAND gets JETWAY_TENANT, JETWAY_FROM and JETWAY_TO. After a plain move to tha
 domain, the warning that it has served the tenant comes only after COMMAND, and
 never for a move of another site. Once your file has ended a cutover, an older
 copy of it sends the tenant back. A place that you set for only a moment may not
-end it.
+end it. An undone move is a move back, so it too outranks a later place.
 
 Without a tenant, it shows the progress of all moves.`,
 		Example: `  jetway move acme.com --to acme --dry-run

@@ -21,7 +21,7 @@ import (
 type Config struct {
 	// other settings for some requests of a host, by path, method, header or query, see [rules](routing.md#rules); a lower
 	// level replaces the whole list. A guard knows the usual ways in which members read a path, parameter or header, but not all, and reads no body, so
-	// keep your application's own checks. `jetway check` does not warn if a rule hides the limits of another, has a `tenant_burst` without a rate, or has
+	// keep your application's own checks. With Fastify 4, set `useSemicolonDelimiter: false`, or a `;` passes the guards of host patterns, and those that a parameter lifts. `jetway check` does not warn if a rule hides the limits of another, has a `tenant_burst` without a rate, or has
 	// timeouts beyond `total`. `jetway explain` shows no timeouts or retries, and names the service for a limit of its sub-domain
 	Rules Rules `key:"rules,optional" per:"host"`
 	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins. It replaces `Access-Control-Allow-Origin` and
@@ -38,7 +38,7 @@ type Config struct {
 	BasicAuth *BasicAuth `key:"basic_auth" short:"file"`
 	// [a service](logins.md#forward-auth) decides about each request; a single value is the `url`
 	ForwardAuth *ForwardAuth `key:"forward_auth" short:"url"`
-	// `true` [stores responses](cache.md) that members allow a shared cache to store, unless `response_headers` forbids it; a cache in a member, such as Varnish, needs `Vary: X-Tenant-Name` from the application if the URL names no tenant; any 304 renews a stored response, whatever its ETag; an empty `Vary` counts as none; a zstd body of several frames can count as unreadable; a client that accepts an encoding gets it, whatever its weight; a resumed download of a file that the member has precompressed gets plain bytes unless the member compares `If-Range`; a single value stands for ttl
+	// `true` [stores responses](cache.md) that members allow a shared cache to store, unless `response_headers` forbids it; a cache in a member, such as Varnish, needs `Vary: X-Tenant-Name` from the application if the URL names no tenant; any 304 renews a stored response, whatever its ETag; an empty `Vary` counts as none; a hit can repeat another client's correlation ID of under 8 characters; a zstd body of several frames can count as unreadable; a client that accepts an encoding gets it, whatever its weight; a resumed download of a file that the member has precompressed gets plain bytes unless the member compares `If-Range`; a single value stands for ttl
 	Cache *Cache `key:"cache" short:"ttl"`
 	// `true` compresses the responses of members, see [compression](routing.md#compression). An ETag without quotes is dropped. With this, `cors` or a credential in a header such as `X-Api-Key`,
 	// members must repeat their `Vary` in a 304, because Jetway adds its own. Jetway marks ETags, and removes the mark from `If-Match` only where the same
@@ -58,7 +58,7 @@ type Config struct {
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also
 	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,
-	// `{host}`, `{scheme}`, `{request_id}` and [more](routing.md#headers). Rules and placeholders see only what the client has sent, and no header of a login. An empty result removes the header; `{header_x_request_id}` is empty unless a trusted proxy sends it
+	// `{host}`, `{scheme}`, `{request_id}` and [more](routing.md#headers). Rules and placeholders see only what the client has sent, and no header of a login. An empty result removes the header; `{header_x_request_id}` is empty unless a trusted proxy sends it, without characters such as `:`. A header `X-Request-Id` that you set changes no log. `jetway check` does not know all variables of other proxies, such as `%REQ(X-A)%`
 	RequestHeaders RequestHeaders `key:"request_headers,optional" is:"header changes"`
 	// Jetway responds with a [redirect](routing.md#redirects); a single value is the `url`.
 	// It drops a `?` that nothing follows, and also redirects the ACME challenges of members. `jetway check` finds no loops

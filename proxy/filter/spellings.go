@@ -19,16 +19,17 @@ type spelling struct {
 }
 
 // spellings returns the others for a path, which normal has from normalize.
-func (index *ruleIndex) spellings(sent, normal []byte) (list [4]spelling) {
+func (index *ruleIndex) spellings(sent, normal []byte) (list [5]spelling) {
 	countsSlash := index.all[0].number == 0 // Kubernetes wants it exact
 	if short, has := bytes.CutSuffix(normal, []byte("/")); has && len(short) > 0 && !countsSlash {
 		list[0] = spelling{path: short, onlySlash: true}
 	} else if !has && len(index.exact) > 0 && !countsSlash {
 		list[0] = spelling{path: append(normal, '/'), onlySlash: true, addsSlash: true}
 	}
-	if at := bytes.IndexByte(sent, ';'); at >= 0 {
-		if bytes.IndexByte(sent[at:], '/') >= 0 {
-			list[3] = spelling{path: tenant.AppendNormalPath(nil, sent[:at]), isCut: true}
+	if bytes.IndexByte(sent, ';') >= 0 {
+		list[3] = cutAtSemicolon(sent)
+		if short, has := bytes.CutSuffix(list[3].path, []byte("/")); has && len(short) > 0 {
+			list[4] = spelling{path: short, isCut: true}
 		}
 		list[1].path = tenant.AppendNormalPath(nil, bytes.ReplaceAll(sent, []byte(";"), []byte("%3B")))
 		if short, has := bytes.CutSuffix(list[1].path, []byte("/")); has && !countsSlash {
@@ -36,6 +37,14 @@ func (index *ruleIndex) spellings(sent, normal []byte) (list [4]spelling) {
 		}
 	}
 	return list
+}
+
+// cutAtSemicolon returns the spelling that ends there, if more segments follow.
+func cutAtSemicolon(sent []byte) spelling {
+	if path, rest, _ := bytes.Cut(sent, []byte(";")); bytes.IndexByte(rest, '/') >= 0 {
+		return spelling{path: tenant.AppendNormalPath(nil, path), isCut: true}
+	}
+	return spelling{}
 }
 
 // normalize returns the path as rules see it, with room for a last slash. It is valid until the next call.
@@ -58,7 +67,11 @@ func (index *ruleIndex) findSpelling(x *Exchange, s spelling) *rule {
 // by a last slash, unless its own rule names that very path. If it would lose another guard there, it is ambiguous.
 func (index *ruleIndex) findInAllSpellings(x *Exchange, sent []byte) (r *rule, ambiguous bool) {
 	path := x.normalize(sent)
-	r = index.find(x, path)
+	if r = index.find(x, path); r != nil && r.number > 0 {
+		if cut := cutAtSemicolon(sent); cut.path != nil && x.replacesGuard(r) && index.findSpelling(x, cut) != r {
+			return r, true
+		}
+	}
 	if ambiguous = index.passesGuardByValue(x, r, path); ambiguous || !index.protects && (r == nil || x.peeksFor == nil) {
 		return r, ambiguous
 	}

@@ -27,7 +27,7 @@ type NewPath struct {
 	// replaces the `path_prefix` of the rule, or else the path of the host pattern; `/` removes it. A member's own path that begins like the
 	// public prefix is not translated, nor is one with unescaped UTF-8, a cookie gets the prefix even if it is meant for a neighbour, and the prefix without its slash is not redirected. The new path must not name another tenant, as most do with `path: "/{tenant}/"`.
 	// Only the rule of a request and its host pattern count for its response, so put the prefix of a whole application into the pattern: else a rule
-	// below it gives cookies and redirects other paths. A member that redirects `/a/` to `/a` loops if `/a` replaces the root, and a `Location` with other escapes or a second slash can keep its prefix
+	// below it gives cookies and redirects other paths. A member that redirects `/a/` to `/a` loops if `/a` replaces the root, and a `Location` with other escapes or a second slash can keep its prefix. Thousands of links in the headers of a response cost CPU time, the more the longer the path is
 	Prefix string `key:"replace_prefix_match,optional" is:"URL path"`
 	// replaces the whole path; `$1` to `$9` are the groups of the rule's `path_regex`, and any other `$` is text; the query stays. Jetway does not translate
 	// `Location`, cookies or `Destination` for it

@@ -168,7 +168,7 @@ func (x *Exchange) replacesGuard(r *rule) bool {
 // CheckQuery refuses a request with another value for a parameter of its rewrite, on a host whose guards depend on paths.
 // The client's value comes last, so it counts for PHP and others.
 func (r *Runner) CheckQuery(routed *balancer.Request) *Reply {
-	if r.path.query == "" || len(r.Request.Query) == 0 || !r.contradictsRewrite() {
+	if r.path.query == "" || len(r.Request.Query)+len(tenant.QueryInPath(r.Request.Path)) == 0 || !r.contradictsRewrite() {
 		return nil
 	}
 	if r.ofHost != nil && r.ofHost.rules != nil && r.ofHost.rules.protects || r.rule != nil && r.replacesGuard(r.rule) || r.hasWiderGuard(routed) ||

@@ -68,7 +68,7 @@ type SQL struct {
 	// for mysql: PEM, its private key
 	KeyFile string `key:"key_file" is:"file" check:"any"`
 	// returns id, and optionally active and plan, for the name in lower case in place of its single `?`; empty: UM_ID of UM_TENANT by
-	// UM_DOMAIN_NAME; compare a column of UUIDs, or of numbers with a 0 in MySQL, as text, or other spellings find it too; the ids `042` and `+42` are 42, and members get a text ID without the blanks at its ends
+	// UM_DOMAIN_NAME; compare a column of UUIDs, or of numbers with a 0 in MySQL, as text, or other spellings find it too. Names must be unique in any case and without blanks at their ends, or keys and hosts act for the other tenant. A collation that ignores accents finds `müller` for `muller`, also in hosts; the ids `042` and `+42` are 42, and members get a text ID without the blanks at its ends
 	Query string `key:"query"` // with "?" for any driver
 	// returns the name of a tenant and a TARGET/PATH for one of its own hosts, in place of the single `?`, see
 	// [own hosts](tenants.md#own-hosts); empty: tenants have no own hosts
