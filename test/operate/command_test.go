@@ -158,6 +158,7 @@ func TestApply(t *testing.T) {
 		s.Jetway = harness.Start(t, shared, harness.WithFile("tenants.csv", "acme,42\n"), harness.AwaitTCP(harness.Loopback(port)),
 			harness.WithEnv("JETWAY_NAME=x", "JETWAY_PORT="+portText(port), "JETWAY_ADMIN="+portText(admin)))
 		s.Admin = harness.Loopback(admin)
+		harness.Eventually(t, "it is ready", func() bool { status, _ := s.Get("/ready"); return status == 200 }) // the admin API listens after the port
 		return s
 	}
 	a, b := boot(harness.FreePort(t), harness.FreePort(t)), boot(port, admin)
