@@ -18,7 +18,7 @@ import (
 
 // DNSConfig says which DNS servers to use and how often.
 type DNSConfig struct {
-	Servers  []string      `key:"servers" is:"IP:port"`            // DNS servers; if one fails, Jetway asks the next, after up to twice the timeout; empty: those that the system names. A silent search domain can keep the host name of a member unresolved. Consul cuts long lists by UDP, which forwarders and the host names of members use
+	Servers  []string      `key:"servers" is:"IP:port"`            // DNS servers; if one fails, Jetway asks the next, after up to twice the timeout; empty: those that the system names. A silent search domain can keep the host name of a member unresolved. Consul cuts long lists by UDP, which forwarders and the host names of members use. A host name gets only the first addresses of a response that is cut without a mark (TC). Servers must accept EDNS
 	Interval time.Duration `key:"interval" default:"10s" min:"1s"` // time between two lookups of a name
 	Timeout  time.Duration `key:"timeout" default:"2s" min:"1ms"`  // for the response of one server
 }

@@ -585,3 +585,13 @@ func TestCacheWaitEndsWithItsClient(t *testing.T) {
 		t.Error("it has reached the member")
 	}
 }
+
+func TestCompressedHitOffersNoRanges(t *testing.T) {
+	t.Parallel()
+	var o origin
+	p := startFiltered(t, balancer.ClusterConfig{}, o.serve, cacheAll(), compressAll(), filter.ResponseHeaders{{Name: "Accept-Ranges", Value: "bytes"}})
+	o.send(lasts + "\nContent-Type: text/css")
+	p.expect(t, "GET /\nAccept-Encoding: gzip", "stored", "!Accept-Ranges")
+	p.expect(t, "GET /\nAccept-Encoding: gzip", "; hit", "!Accept-Ranges")
+	p.expect(t, "GET /", "Accept-Ranges: bytes")
+}

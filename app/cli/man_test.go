@@ -22,7 +22,7 @@ func TestManPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{".TH \"JETWAY-KEYGEN-GOSSIP\" 1 ", "\njetway-keygen-gossip \\- Make a key", "\n.SH \"Examples\"\n", `\-\-out file`} {
+	for _, want := range []string{".TH \"JETWAY-KEYGEN-GOSSIP\" 1 ", "\njetway-keygen-gossip \\- Make a key", "\n.SH \"Examples\"\n", ".TP\n\\&\\-\\-out file\n"} {
 		if !strings.Contains(string(page), want) {
 			t.Errorf("the page lacks %q:\n%s", want, page)
 		}

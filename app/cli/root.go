@@ -112,6 +112,7 @@ docs/guide.md walks through that month, including the backup. In the output of
 all commands, times without a zone are local; a rule in TZ, such as JST-9, counts as
 UTC. A command that has RUNTIME_DIRECTORY looks for the admin socket only there.
 If that socket is silent for 5 seconds, it can report that only operators may do this.
+Many lines keep the plural after a count of 1, so that scripts can match them.
 
 Exit codes: 0 success, 1 failure, 2 the command line is wrong or a second signal
 ended the process.`

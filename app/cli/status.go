@@ -28,7 +28,7 @@ func statusCommand() *cobra.Command {
 		Long: `Shows the state, listeners, configuration and domains of a running Jetway.
 
 If something is wrong, the first lines say what, the worst problem first. Each
-names the command that shows more.
+names the command that shows more. Warnings follow below the state.
 
 Times without a zone are local. An expired certificate can be named twice.
 So can a peer that has been away since the start: by its address and by its name.`,

@@ -144,6 +144,10 @@ func TestPlacesInFiles(t *testing.T) {
 	f(cell, none, "t.csv", "name,cell,status\nacme,,gone\n", `t.csv:2: "gone" is not a state`)
 	f(cell, none, "t.yaml", "- {name: acme, cell: private}\n- {name: zed, status: suspended}\n", "private by directory")
 	f(cell, none, "t.yaml", "- {name: acme, cell: [private]}\n", "t.yaml:1:22")
+	if _, _, err := loadPlaces(t, "tenants: {directory: {file: t.yaml"+cell+"}}\nservices: {app: {hosts: [app.test], domains: {shared: {}}}}\n",
+		"t.yaml", "- {name: acme, cell: shared, cell: private}\n"); err == nil || !strings.HasSuffix(err.Error(), "expected each key once") {
+		t.Errorf("a key that is there twice: %v", err)
+	}
 	f("", ranged, "t.yaml", "- {name: acme}\n", `"id" is missing`)
 	f("", none, "t.yaml", "- {name: acme}\n", "shared by default")
 	f("", "{plans: [gold]}", "t.csv", "", `no plan is called "gold"`)

@@ -243,10 +243,9 @@ func remove(section *yaml.Node, names ...string) {
 		return
 	}
 	for _, name := range names {
-		for i := 0; i+1 < len(section.Content); i += 2 {
+		for i := len(section.Content)/2*2 - 2; i >= 0; i -= 2 { // a key can be there twice
 			if section.Content[i].Value == name {
 				section.Content = append(section.Content[:i:i], section.Content[i+2:]...)
-				break
 			}
 		}
 	}

@@ -121,6 +121,9 @@ func StatesText(states []StateView) string {
 		if s.Service != "" {
 			text += " in service " + s.Service
 		}
+		if len(parts) == 1 && states[0].Service == "" { // the others are exceptions
+			text = "but " + text
+		}
 		parts = append(parts, text+s.quotedMessage())
 	}
 	return strings.Join(parts, ", ")

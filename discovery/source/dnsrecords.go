@@ -103,7 +103,7 @@ func (d *DNSRecords) addressed(addrs []netip.Addr) (found discovery.Found) {
 // serve, and the others are backup members.
 func (d *DNSRecords) listed(r *dns.Msg) (found discovery.Found) {
 	var records []*dns.SRV
-	for _, record := range r.Answer {
+	for _, record := range dns.Dedup(r.Answer, nil) {
 		if s, ok := record.(*dns.SRV); ok && s.Target != "." { // ".": there is no such service
 			records = append(records, s)
 		}

@@ -150,7 +150,7 @@ func (c *compressor) request(x *Exchange) *Reply {
 	}
 	if x.DryRun {
 		if e := c.accepted(x.Request); e != nil {
-			x.Note("this client gets " + e.name)
+			x.Note("this client gets " + e.name + " where a response is compressed for it")
 		} else {
 			x.Note("this client accepts none of them")
 		}

@@ -55,11 +55,12 @@ type Config struct {
 	// `NAME: value`, set in all responses (in Jetway's errors, only `Strict-Transport-Security`), in place of the headers with these names; `""` only removes
 	// them; not `Set-Cookie`, no placeholders, and not in 103 or trailers; the cache still adds `Cache-Status` to a miss; only its hits get a `Date` that a member has left out.
 	// `Cache-Control: private` also removes a member's `X-Accel-Expires`, `Surrogate-Control` and the like, which caches in front would prefer; `no-store` does not.
-	// A `Vary` here hides that of the member, so a cache in front can mix tenants
+	// A `Vary` here hides that of the member, so a cache in front can mix tenants; an empty one also takes `Accept-Encoding` from hits that are not compressed.
+	// A rule can replace the `private` or `no-store` of its service for clients, but the cache still obeys it
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also
 	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,
-	// `{host}`, `{scheme}`, `{request_id}` and [more](routing.md#headers). Rules and placeholders see only what the client has sent, and no header of a login. An empty result removes the header; `{header_x_request_id}` is empty unless a trusted proxy sends it, without characters such as `:`. A header `X-Request-Id` that you set changes no log. `jetway check` does not know all variables of other proxies, such as `%REQ(X-A)%`
+	// `{host}`, `{scheme}`, `{request_id}` and [more](routing.md#headers). Rules and placeholders see only what the client has sent, and no header of a login. So copy no header onto itself, as nginx files do: `Cookie`, `Range` and `If-Match` would lose what sessions, `cache` and `compress` change in them. An empty result removes the header; `{header_x_request_id}` is empty unless a trusted proxy sends it, without characters such as `:`. A header `X-Request-Id` that you set changes no log. `jetway check` does not know all variables of other proxies, such as `%REQ(X-A)%`
 	RequestHeaders RequestHeaders `key:"request_headers,optional" is:"header changes"`
 	// Jetway responds with a [redirect](routing.md#redirects); a single value is the `url`.
 	// It drops a `?` that nothing follows, and also redirects the ACME challenges of members. `jetway check` finds no loops

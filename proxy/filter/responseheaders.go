@@ -104,7 +104,7 @@ func (x *Exchange) isKeptFrom(h *Header) bool {
 	if x.Reason != "" { // browsers would replace the configured policy with the one that hsts adds to an error
 		return !strings.EqualFold(h.Name, "Strict-Transport-Security") || !x.mayHaveHSTS()
 	}
-	if x.Own && strings.EqualFold(h.Name, "Content-Encoding") { // the cache has the response as it was compressed after this change
+	if x.Own && (strings.EqualFold(h.Name, "Content-Encoding") || strings.EqualFold(h.Name, "Accept-Ranges")) { // the cache has the response as it was compressed after this change
 		_, at := x.Response.Field("content-encoding", 0)
 		return at >= 0
 	}
