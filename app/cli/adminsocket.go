@@ -187,7 +187,9 @@ func hostOf(base string) string {
 
 // hint says how to use this Jetway, or why this user cannot.
 func (j *localJetway) hint() string {
-	if j.err != nil {
+	if errors.Is(j.err, context.DeadlineExceeded) {
+		return "The Jetway at the admin socket " + printable(j.socket) + " does not respond"
+	} else if j.err != nil {
 		return "This user " + printable(firstLine(j.err))
 	}
 	return fmt.Sprintf("For %s, which uses %s, add --admin unix:%s", printable(j.Name), printable(j.ConfigFile), j.socket)

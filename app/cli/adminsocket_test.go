@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -154,5 +155,12 @@ func TestEmptyVariablesOfScripts(t *testing.T) {
 	code := execute([]string{"move", "", "--to", "v2", "--admin", ""}, &out, &out)
 	if code != 2 || !strings.Contains(out.String(), "the name is empty") || !strings.Contains(out.String(), "--admin is empty") {
 		t.Errorf("%d: %s", code, &out)
+	}
+}
+
+func TestSilentSocketIsNoMatterOfRights(t *testing.T) {
+	j := localJetway{socket: "/run/a.sock", err: (&client{socket: "/run/a.sock"}).connectionError(context.DeadlineExceeded)}
+	if got := j.hint(); !strings.HasSuffix(got, "/run/a.sock does not respond") {
+		t.Error(got)
 	}
 }

@@ -16,7 +16,9 @@ func (lb *loadBalancer) reopenLogs(ctx context.Context) error {
 	asked := make(chan os.Signal, 1)
 	signal.Notify(asked, syscall.SIGUSR1)
 	defer signal.Stop(asked)
-	reopenWhenAsked(ctx, asked, func() error { return errors.Join(lb.server.ReopenAccessLog(), lb.logging.audit.Reopen()) }, lb.log)
+	reopen := func() error { return errors.Join(lb.server.ReopenAccessLog(), lb.logging.audit.Reopen()) }
+	reopen() // the signal of a rotation during the start was missed; if this fails, the old files stay
+	reopenWhenAsked(ctx, asked, reopen, lb.log)
 	return nil
 }
 

@@ -348,8 +348,10 @@ func (w *Writer) writeLoop(ctx context.Context, report func(error)) {
 			w.writeAll(report)
 			w.switchFile()
 			w.mu.Lock()
-			w.current.close()
-			w.mu.Unlock()
+			loses := w.current.closeLosesLines()
+			if w.mu.Unlock(); loses {
+				report(fmt.Errorf("nobody reads the pipe %q, so the lines in it are lost", w.current.path))
+			}
 			return
 		}
 	}

@@ -3,3 +3,8 @@
 package journal
 
 const nonBlock = 0
+
+func (t *target) closeLosesLines() bool {
+	t.close()
+	return false
+}

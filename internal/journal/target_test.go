@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -80,6 +81,34 @@ func TestCutLineIsTakenBack(t *testing.T) {
 		io.WriteString(own, "next\n")
 		if got, _ := os.ReadFile(path); string(got) != want || isTaken != (ofOther == "") {
 			t.Errorf("%q, %v, want %q", got, isTaken, want)
+		}
+	}
+}
+
+func TestStopTellsOfUnreadPipe(t *testing.T) {
+	for _, hasReader := range []bool{false, true} {
+		path := filepath.Join(t.TempDir(), "pipe")
+		if err := syscall.Mkfifo(path, 0o600); err != nil {
+			t.Skip(err)
+		}
+		w := New()
+		commit, _, err := w.Prepare(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if commit(); hasReader {
+			r, err := os.Open(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer r.Close()
+		}
+		w.Append(0, []byte("line\n"))
+		ended, end := context.WithCancel(t.Context())
+		end()
+		var told error
+		if w.writeLoop(ended, func(err error) { told = err }); (told == nil) != hasReader {
+			t.Errorf("with a reader: %v; told: %v", hasReader, told)
 		}
 	}
 }
