@@ -14,7 +14,7 @@ import (
 type Affinity struct {
 	// cookie: with a cookie of Jetway; route: with a suffix in the application's session cookie; learn: by remembering
 	// that cookie; source: by the client's address or a header; see [sessions](sessions.md). With route, other services of the host get
-	// the suffix unless they have this mode too, and tenants whose paths share a cookie share its version in a release. learn misses the cookies of `forward_auth`, and of responses that outlast two upgrades; peers and the next process of an upgrade learn a cookie about 10 ms after the client.
+	// the suffix unless they have this mode too, and tenants whose paths share a cookie share its version in a release. Mode learn misses the cookies of `forward_auth`, and of responses that outlast two upgrades; peers and the next process of an upgrade learn a cookie about 10 ms after the client.
 	// With cookie and learn, each tenant's paths, and those without a tenant, have a session of their own, so use route if they share the application's.
 	// With cookie, a slow response can bring back the member of an earlier or parallel request; route avoids that. With learn, a deleted cookie ends all of the request's with that name, and one above 256 bytes, such as that of Rails, is ignored without a warning. Socket.IO's client for Node keeps cookies only with `withCredentials`
 	Mode AffinityMode `key:"mode" words:"cookie,route,learn,source,none" default:"cookie"`

@@ -107,10 +107,10 @@ type TLSConfig struct {
 	// Without `acme`, nothing warns if none covers a host, also after a renewal.
 	// One for an IP address must be the first. One without DNS names counts for its common name, which browsers refuse
 	Certificates []certs.Certificate `key:"certificates"`
-	// PEM, CAs that sign client certificates; members get the subject as X-Client-Cert-Subject. With TLS 1.3, GnuTLS 3.7 (wget) may send no
+	// PEM, CAs that sign client certificates; members get the subject as X-Client-Cert-Subject; empty: no client certificates. With TLS 1.3, GnuTLS 3.7 (wget) may send no
 	// RSA certificate, so use ECDSA, and wolfSSL 5.5 must not resume sessions. A certificate with an RSA-PSS key or a negative
 	// serial number fails the handshake, which only a metric counts. The log says why others are refused, at most five times a minute for each.
-	// Only `jetway status` warns of a CA that is not valid yet or expires soon; empty: no client certificates
+	// Only `jetway status` warns of a CA that is not valid yet or expires soon
 	ClientCAFile string `key:"client_ca_file" is:"file" check:"certificates"`
 	// text of that subject; rfc4514: in the order of the certificate; sorted: in the fixed order CN, OU, O, L, ST, C, with
 	// DC and e-mail in hexadecimal, so different subjects can look the same

@@ -21,12 +21,31 @@ func (k documentedKey) isBelow(path string) bool {
 	return strings.HasPrefix(k.path, path+".") || strings.HasPrefix(k.path, path+"[].")
 }
 
+// parts returns the meaning of a key; one that is too long for a cell, as its sentences.
+func (k documentedKey) parts() []string {
+	const cellMax = 450
+	meaning := strings.ReplaceAll(k.comment, "a <block>", "a `<block>`")
+	if len(meaning) <= cellMax {
+		return []string{meaning}
+	}
+	return strings.Split(regexp.MustCompile("\\. ([A-Z`])").ReplaceAllString(meaning, "\n$1"), "\n")
+}
+
+// notes returns what the row of a key leaves out.
+func (k documentedKey) notes() string {
+	parts := k.parts()
+	if len(parts) == 1 {
+		return ""
+	}
+	return "\n**`" + k.path + "`**\n- " + strings.Join(parts[1:], ".\n- ") + ".\n"
+}
+
 // rowsBelow returns the rows of the keys in a section, without the path of the section.
 func rowsBelow(keys []documentedKey, path string) (rows string) {
 	for _, k := range keys {
 		if k.isBelow(path) {
 			k.path = strings.TrimPrefix(k.path, path)
-			rows += k.row()
+			rows += k.row() + k.notes()
 		}
 	}
 	return rows
@@ -55,7 +74,7 @@ func referenceKeys(all []documentedKey) (keys []documentedKey) {
 		keys = append(keys, k)
 	}
 	rules := slices.IndexFunc(keys, func(k documentedKey) bool { return k.path == "<block>.rules" })
-	keys[rules].comment += "; a rule can also have these keys of a <block>: " + strings.Join(filters, ", ")
+	keys[rules].comment += ". A rule can also have these keys of a <block>: " + strings.Join(filters, ", ")
 	return keys
 }
 
@@ -69,15 +88,16 @@ func TestDocumentation(t *testing.T) {
 	all := documentedKeys(t)
 	keys := referenceKeys(all)
 	section := func(path string) string { name, _, _ := strings.Cut(path, "."); return name }
-	text := regexp.MustCompile("(?m)(^\\| `.*\n)+").ReplaceAllStringFunc(string(data), func(rows string) string {
+	text := regexp.MustCompile("(?m)(^\\| `.*\n)+(\n\\*\\*`.*\n(- .*\n)+)*").ReplaceAllStringFunc(string(data), func(rows string) string {
 		path, _, _ := strings.Cut(rows[3:], "`")
-		var b strings.Builder
+		var b, notes strings.Builder
 		for _, k := range keys {
 			if section(k.path) == section(path) {
 				b.WriteString(k.row())
+				notes.WriteString(k.notes())
 			}
 		}
-		return b.String()
+		return b.String() + notes.String()
 	})
 	updateGolden(t, referenceFile, text)
 
@@ -87,7 +107,7 @@ func TestDocumentation(t *testing.T) {
 		}
 	}
 	for _, k := range all { // also those without a row of their own
-		if !strings.Contains(text, strings.ReplaceAll(k.comment, "a <block>", "a `<block>`")) {
+		if slices.ContainsFunc(k.parts(), func(part string) bool { return !strings.Contains(text, part) }) {
 			t.Errorf("the meaning of %s is missing", k.path)
 		}
 	}

@@ -173,9 +173,13 @@ func (k documentedKey) row() string {
 	default:
 		standard = "`" + k.standard() + "` "
 	}
-	meaning := strings.ReplaceAll(k.comment, "a <block>", "a `<block>`")
+	parts := k.parts()
+	meaning := parts[0]
 	if limits := k.limits(); limits != "" {
 		meaning += "; " + limits
+	}
+	if len(parts) > 1 {
+		meaning += "; more below the table"
 	}
 	if k.restart {
 		meaning += " ↻"
