@@ -144,10 +144,10 @@ type Timeouts struct {
 	// from the end of the request, of which the kernel can still hold megabytes, to the response headers; gRPC calls can wait for upgrade_idle; `102 Processing` does not extend it.
 	// A client with `Connection: close` that leaves within about 350 ms counts as still waiting. Any other that closes its sending side counts as gone
 	ResponseHeader time.Duration `key:"response_header" default:"60s"`
-	// without progress of a response body; a client must read about 200 KiB in this time, or it counts as gone. A requested key update of TLS 1.3
+	// without progress of a response body; a client must read about 200 KiB in this time, or it counts as gone. For an HTTP/2 client that stops reading its socket, only the value of `loadbalancer` counts. A requested key update of TLS 1.3
 	// breaks a connection to which Jetway has written nothing for this long, or for a minute at a member
 	ResponseIdle time.Duration `key:"response_idle" default:"5m"`
-	// for the whole request, but not for a WebSocket; the access log shows its end like a timeout of the member
+	// for the whole request, but not for a WebSocket; the access log shows its end like a timeout of the member, or as 429 `over_share` in the queue of fair sharing; a wait for another request's response in the cache can outlast it
 	Total time.Duration `key:"total"`
 	// upgraded connection (WebSocket) or gRPC call without data, or of which one side reads nothing; data in the kernel's buffers counts
 	// as sent; once a WebSocket client has ended its stream, at most twice `header`. The access log does not say why a WebSocket has ended; if a

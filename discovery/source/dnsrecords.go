@@ -103,9 +103,12 @@ func (d *DNSRecords) addressed(addrs []netip.Addr) (found discovery.Found) {
 // serve, and the others are backup members.
 func (d *DNSRecords) listed(r *dns.Msg) (found discovery.Found) {
 	var records []*dns.SRV
-	for _, record := range dns.Dedup(r.Answer, nil) {
+	seen := map[string]bool{}
+	for _, record := range r.Answer {
 		if s, ok := record.(*dns.SRV); ok && s.Target != "." { // ".": there is no such service
-			records = append(records, s)
+			if key := fmt.Sprint(strings.ToLower(s.Target), s.Priority, s.Weight, s.Port); !seen[key] {
+				seen[key], records = true, append(records, s)
+			}
 		}
 	}
 	slices.SortStableFunc(records, func(a, b *dns.SRV) int { return cmp.Compare(a.Priority, b.Priority) })

@@ -106,7 +106,7 @@ func TestDNSRecords(t *testing.T) {
 		"", "a:80=a.test/:80+0*1000; c.example:80=c.example/:80+0*500; b:81=b.test/:81+0*1 backup; 3s")
 	f("shop.test", 0, "shop.test. 60 SRV 1 3 80 a.test.\nshop.test. 60 SRV 1 1 80 b.test.\nshop.test. 60 SRV 2 65535 80 c.test.",
 		"", "a:80=a.test/:80+0*3; b:80=b.test/:80+0*1; c:80=c.test/:80+0*1000 backup; 10s")
-	f("shop.test", 0, "shop.test. 60 SRV 0 0 80 a.test.\nshop.test. 60 SRV 0 0 80 a.test.", "", "a:80=a.test/:80+0*1; 10s")
+	f("shop.test", 0, "shop.test. 60 SRV 0 0 80 a.test.\nshop.test. 60 SRV 0 0 80 A.test.", "", "a:80=a.test/:80+0*1; 10s")
 	f("shop.test", 0, "shop.test. 60 SRV 0 0 0 .", "", "10s")
 	f("shop.test", 0, "", "", "10s")
 	f("shop.test", 0, `shop.test. 0 SRV 0 0 80 a\032b.test.`, "", `rejected a\ b.test.: cannot use SRV record with port 80: expected a host name and a port; 0s`)

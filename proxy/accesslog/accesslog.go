@@ -25,7 +25,7 @@ const (
 // Config says which requests are logged, and where.
 type Config struct {
 	// a file or named pipe, `-` for standard output; empty: no access log; SIGUSR1 opens it again, or makes a file if the pipe is gone.
-	// While nobody reads standard output, a new path waits. A pipe loses its unread lines at a stop, can mix lines over 4 KiB with those of other writers, and needs SIGUSR1 if it was replaced while full. After a rotation, the last 200 ms still go to the old file, where rsyslog can miss them
+	// While nobody reads standard output, a new path waits. A pipe loses its unread lines at a stop or with another path, can mix lines over 4 KiB with those of other writers, and needs SIGUSR1 if it was replaced while full. After a rotation, the last 200 ms still go to the old file, where rsyslog can miss them
 	Path string `key:"path" is:"file" check:"log"`
 	// json: one object per line, times in seconds; text: like the Common Log Format with more fields, times in
 	// milliseconds; `t_connect` and `t_response` are of the last attempt, and 0 if that did not get so far
