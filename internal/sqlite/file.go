@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"time"
@@ -27,6 +28,8 @@ const (
 
 	// Where the index of the log counts the frames that checkpoints have copied, and those that they have begun to copy.
 	copiedAt, copyingAt = 96, 128
+	// The index begins with two copies of a part that says whether it is filled, and counts the committed frames.
+	indexCopySize, isFilledAt, committedAt = 48, 12, 16
 
 	attemptsMax  = 10
 	attemptPause = 20 * time.Millisecond
@@ -186,7 +189,7 @@ func readOnce(path string, read func(*File) error) error {
 	f.pages = uint32(info.Size() / int64(f.pageSize))
 	if f.log, err = os.Open(beside(path, "-wal")); err == nil {
 		defer f.log.Close()
-		err = f.readLog()
+		err = f.readLog(beside(path, "-shm"))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -201,9 +204,34 @@ func readOnce(path string, read func(*File) error) error {
 	return read(f)
 }
 
+// committedFrames returns how much of the log counts. A commit that failed at its end is complete there, but not in the
+// index. Once no program has the index open, SQLite makes it anew from the whole log.
+func committedFrames(index string) (uint32, error) {
+	if !isRegular(index) {
+		return math.MaxUint32, nil
+	}
+	f, err := os.Open(index)
+	if err != nil {
+		return math.MaxUint32, nil
+	}
+	defer f.Close()
+	if !isIndexInUse(f) {
+		return math.MaxUint32, nil
+	}
+	var b [2 * indexCopySize]byte
+	if _, err := io.ReadFull(f, b[:]); err != nil || b[isFilledAt] == 0 || string(b[:indexCopySize]) != string(b[indexCopySize:]) {
+		return 0, errChanging
+	}
+	return binary.NativeEndian.Uint32(b[committedAt:]), nil
+}
+
 // readLog finds the pages of all complete transactions in the write-ahead log. The log ends at
 // the first frame with another salt or a wrong checksum.
-func (f *File) readLog() error {
+func (f *File) readLog(index string) error {
+	frames, err := committedFrames(index)
+	if err != nil {
+		return err
+	}
 	in := bufio.NewReader(f.log)
 	head := make([]byte, logHeaderSize)
 	if _, err := io.ReadFull(in, head); err != nil {
@@ -225,7 +253,7 @@ func (f *File) readLog() error {
 		return nil
 	}
 	frame, open := make([]byte, frameHeaderSize+f.pageSize), map[uint32]int64{}
-	for at := int64(logHeaderSize); ; at += int64(len(frame)) {
+	for at := int64(logHeaderSize); frames > 0; at, frames = at+int64(len(frame)), frames-1 {
 		if _, err := io.ReadFull(in, frame); err != nil {
 			return ignoreEnd(err)
 		}
@@ -242,6 +270,7 @@ func (f *File) readLog() error {
 			clear(open)
 		}
 	}
+	return nil
 }
 
 func ignoreEnd(err error) error {

@@ -241,3 +241,30 @@ func TestOddDefinitions(t *testing.T) {
 		return nil
 	})
 }
+
+func TestDefaults(t *testing.T) {
+	for _, late := range []string{"DEFAULT 'Ab''C'", "DEFAULT ('NULL')", "DEFAULT 1 DEFAULT 0", "REFERENCES t ON DELETE SET DEFAULT DEFAULT 0",
+		"DEFAULT 2 REFERENCES t ON DELETE SET DEFAULT NOT NULL", "DEFAULT NULL", ""} {
+		db := filepath.Join(t.TempDir(), "a.db")
+		want := sqlite3(t, db, "PRAGMA synchronous=off; CREATE TABLE t (note DEFAULT 'known as ( y', n, id, name); INSERT INTO t (n, id, name) VALUES (1, 2, 'a');\n"+
+			"ALTER TABLE t ADD late "+late+"; SELECT id, name, n, late FROM t;")
+		if got, err := rows(db); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: %q, %v; want %q", late, got, err, want)
+		}
+	}
+}
+
+// TestFailedCommit: its frames are in the log, but not in the index. They count only once nobody has that open.
+func TestFailedCommit(t *testing.T) {
+	dir := t.TempDir()
+	live, left := filepath.Join(dir, "a.db"), filepath.Join(dir, "left", "a.db")
+	sqlite3(t, live, "PRAGMA journal_mode=wal; PRAGMA synchronous=off; CREATE TABLE t (id, name, n, late);")
+	whileWriting(t, live, "INSERT INTO t VALUES (1, 'a', 0, 0);\n.system cp a.db-shm before\nINSERT INTO t VALUES (2, 'b', 0, 0);\n"+
+		".system dd if=before of=a.db-shm conv=notrunc; mkdir left; cp a.db* left")
+	for db, n := range map[string]int{live: 1, left: 2} {
+		got, err := rows(db)
+		if want := sqlite3(t, db, "SELECT * FROM t;"); err != nil || len(got) != n || !slices.Equal(got, want) {
+			t.Errorf("%s: %q, %v; want %q", db, got, err, want)
+		}
+	}
+}

@@ -21,7 +21,7 @@ type Table struct {
 	columns []column // in the order in which rows store them
 }
 
-// column is what CREATE TABLE says about a column. All its words are in upper case.
+// column is what CREATE TABLE says about a column. All its words are in upper case, except the text of a DEFAULT.
 type column struct {
 	name    string
 	words   []string // after the name
@@ -91,14 +91,34 @@ func (t *Table) Rows(names []string, row func([]Value) error) error {
 			case n < len(values):
 				chosen[i] = values[n]
 			default: // the row is older than the column
-				text := after(c.words, "DEFAULT")
-				chosen[i] = Value{strings.ToLower(text), text == "" || text == "NULL"}
+				chosen[i] = c.defaultValue()
 			}
 		}
 		return row(chosen)
 	}}
 	return w.tree(t.root, 0)
 }
+
+// defaultValue returns the last DEFAULT. SET DEFAULT belongs to a foreign key.
+func (c *column) defaultValue() Value {
+	for i := len(c.words) - 1; i >= 0; i-- {
+		if c.words[i] != "DEFAULT" || i > 0 && c.words[i-1] == "SET" {
+			continue
+		}
+		rest := slices.DeleteFunc(slices.Clone(c.words[i+1:]), func(word string) bool { return word == "(" })
+		if len(rest) > 0 && isText(rest[0]) {
+			quote := rest[0][:1]
+			return Value{Text: strings.ReplaceAll(rest[0][1:len(rest[0])-1], quote+quote, quote)}
+		}
+		if text := after(c.words[i:], "DEFAULT"); text != "NULL" {
+			return Value{Text: strings.ToLower(text)}
+		}
+		break
+	}
+	return Value{Null: true}
+}
+
+func isText(word string) bool { return len(word) > 1 && (word[0] == '\'' || word[0] == '"') }
 
 // parseColumns returns the stored columns of a statement CREATE TABLE, which SQLite has checked.
 func parseColumns(sql string) (columns []column) {
@@ -141,8 +161,8 @@ func isInteger(words []string) bool {
 	return len(words) > 0 && unquote(words[0]) == "INTEGER" && (len(words) == 1 || slices.Contains(constraints, words[1]))
 }
 
-// isGenerated reports whether the definition of a column has "AS (". In a CAST, a type follows AS.
-func isGenerated(words []string) bool { return strings.Contains(strings.Join(words, " "), " AS ( ") }
+// isGenerated reports whether the definition of a column has AS, other than in a CAST.
+func isGenerated(words []string) bool { return slices.Contains(outsideParentheses(words), "AS") }
 
 // isStored reports whether STORED follows the expression of a generated column. Elsewhere it can be a name.
 func isStored(words []string) bool { return after(outsideParentheses(words[1:]), "AS") == "STORED" }
@@ -150,9 +170,12 @@ func isStored(words []string) bool { return after(outsideParentheses(words[1:]),
 // splitStatement returns the words between the commas of the first parentheses, and those after them.
 func splitStatement(sql string) (parts [][]string, end []string) {
 	words := regexp.MustCompile(`(?s)--[^\n]*|/\*.*?\*/|'(?:[^']|'')*'|"(?:[^"]|"")*"|\[[^\]]*\]|` + "`[^`]*`" + `|[\w$\x{80}-\x{10ffff}]+|\S`)
-	depth := 0
-	for _, word := range words.FindAllString(strings.ToUpper(sql), -1) {
-		if word == ")" {
+	depth, isDefault := 0, false
+	for _, word := range words.FindAllString(sql, -1) {
+		if !isDefault || !isText(word) {
+			word = strings.ToUpper(word)
+		}
+		if isDefault = word == "DEFAULT" || isDefault && word == "("; word == ")" {
 			depth--
 		}
 		switch {
