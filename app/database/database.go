@@ -30,7 +30,7 @@ type Config struct {
 	// a file with the connection string, instead of dsn
 	DSNFile string `key:"dsn_file,optional" is:"file" check:"any"`
 	// keys that encrypt certificates in the database, one per line, see `jetway keygen peer`; Jetway uses the first one and
-	// reads with all; if missing: standby.key_file
+	// reads with all; if missing: standby.key_file. Keep the old key until the database has been up with the new one; otherwise only a warning in `jetway status` tells of it
 	KeyFile string `key:"key_file,optional" is:"file" check:"peer keys"`
 }
 

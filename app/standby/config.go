@@ -11,7 +11,7 @@ type Config struct {
 	Listen string `key:"listen,required,restart" is:"IP:port"`
 	// the address that peers connect to, announced by gossip; empty: listen. If that is 0.0.0.0 and `peers` lacks the own address, a rebuilt peer needs `jetway peers forget`
 	Advertise string `key:"advertise,restart" is:"IP:port"`
-	// peers that gossip does not announce; it is enough if one of two peers lists the other. Only these connect anew while gossip fails, as after an upgrade. A name that has once led to this load balancer itself is not tried again, and one that has led to a peer counts as that peer while this runs: after you give an address to another one, run `jetway upgrade` at the others.
+	// peers that gossip does not announce; it is enough if one of two peers lists the other. Only these connect anew while gossip fails, as after an upgrade, and keep a load balancer cold that has missed a change of the gossip key. A name that has once led to this load balancer itself is not tried again, and one that has led to a peer counts as that peer while this runs: after you give an address to another one, run `jetway upgrade` at the others.
 	// `jetway status` does not report a link that is connected, but too slow for orders. The wait for orders after a start also runs while the process is paused
 	Peers []string `key:"peers,restart" is:"host:port"`
 	// keys, one per line, the same on all peers, see `jetway keygen peer`; Jetway uses the first one and accepts all
