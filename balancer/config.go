@@ -11,6 +11,7 @@ import (
 // Config is the part of the configuration that determines routing.
 type Config struct {
 	Listeners []Listener
+	Addresses map[string]string // of the listeners, by name; nil: no cluster names listeners
 	Clusters  []ClusterConfig
 	Tenants   *tenant.Resolver  // never nil
 	Filters   Filters           // for requests without a host pattern; nil: none
@@ -53,7 +54,7 @@ type ClusterConfig struct {
 	// host names: exact, or `*.` and a suffix, or `*` for all other hosts and for HTTP/1.0 requests without Host; each
 	// can have a path, see [routing](routing.md#paths); required on the service, domain or sub-domain, not allowed in defaults. An exact one has no underscore. With a path and `SCRIPT_NAME`, gunicorn 20 reads `/%61pp/app/admin` as `/app/admin`, past its guards, unless `url_rewrite` writes the prefix anew. A request whose absolute URL spells another host or port than `Host` gets 400
 	Hosts []string `key:"hosts,optional" is:"host pattern"`
-	// how Jetway chooses a member, see [balancing](balancing.md); with little traffic, `peak_ewma` takes the faster one whatever its weight
+	// how Jetway chooses a member, see [balancing](balancing.md); with little traffic, `peak_ewma` takes the faster one whatever its weight, and one very slow response can keep a member idle for a minute. With `hash`, one request in flight can exceed a member's share, so that its keys move meanwhile. A member that responds fast with 4xx attracts requests
 	Balance string `key:"balance" is:"policy" default:"least_requests"`
 	HashBy  string // KEY of the policy: tenant, path, source, or header: and a name in lower case; empty: none
 	// HashParts is in place of HashBy, see hashParts. Then a key stays with its member, whatever the load is.
@@ -115,7 +116,7 @@ type ClusterConfig struct {
 	RedirectPort uint16 `key:"redirect" is:"https"` // the public port for HTTPS; 0: none
 	// protocols to which clients can upgrade a connection, such as tcp and SPDY/3.1 for [exec](routing.md#upgrades); never h2c
 	Upgrades []string `key:"upgrades" is:"protocol" default:"websocket"`
-	// listeners that may be used; empty: all
+	// listeners that may be used; empty: all. If one gets another address, the last request of a connection to the former can get 404
 	Listeners []string `key:"listeners" is:"listener name"`
 	// networks of clients that are allowed; empty: all
 	AllowFrom []netip.Prefix `key:"allow_from"`

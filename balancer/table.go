@@ -20,6 +20,7 @@ type Table struct {
 	zone       string // of this load balancer; empty: not known
 	failOver   bool
 	adminHost  string
+	addresses  map[string]string // see Config.Addresses
 	tenants    *tenant.Resolver
 	filters    Filters
 	admission  *admission.Admission

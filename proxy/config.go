@@ -168,7 +168,7 @@ type Limits struct {
 	HeaderFields int `key:"header_fields" default:"100" min:"1" max:"10000"`
 	// largest number of client connections; 0: 60 % of the available file descriptors, which is also the upper limit
 	Connections int `key:"connections"`
-	// largest number of client connections from one IPv4 address or IPv6 /64 network, except trusted_proxies; 0: no limit
+	// largest number of client connections from one IPv4 address or IPv6 /64 network, except trusted_proxies; 0: no limit. Others get 503 `connection_limit`, which only a metric counts. A connection that is just closing still counts, and so does that of a trusted proxy for its /64
 	ConnectionsPerSource int `key:"connections_per_source"`
 	// largest number of unfinished uploads from one such source to one member, see
 	// [security](security.md#slow-uploads); 0: no limit

@@ -83,7 +83,7 @@ func (r *request) chooseFiltersForError(f fault) bool {
 		r.table = r.server.router.Table()
 	}
 	st := r.conn.listener.state.Load()
-	r.routing = balancer.Request{Host: host, Path: r.head.Path, Listener: st.Name, Client: r.forwarding.Client, IsClientHidden: r.forwarding.IsHidden}
+	r.routing = balancer.Request{Host: host, Path: r.head.Path, Listener: r.table.ListenerName(st.Name, st.Address), Client: r.forwarding.Client, IsClientHidden: r.forwarding.IsHidden}
 	if len(r.head.Path) == 0 {
 		r.routing.Path = []byte("/")
 	}

@@ -246,14 +246,3 @@ func (l *listener) staysAs(next ListenerConfig) bool {
 	st := l.state.Load()
 	return next.Address == st.Address && next.Name == st.Name
 }
-
-// freeName takes a name from the listener that a reload removes, because another one is renamed to it. Otherwise its
-// last requests would reach the services of that one.
-func (s *Server) freeName(name string, staying []*listener) {
-	for _, l := range s.listeners {
-		if st := *l.state.Load(); st.Name == name && !slices.Contains(staying, l) {
-			st.Name += " (removed)"
-			l.state.Store(&st)
-		}
-	}
-}

@@ -37,7 +37,7 @@ func (x *exchange) findHost() fault {
 	r, table := &x.request, x.request.table
 	st := r.conn.listener.state.Load()
 	r.routing = balancer.Request{Host: r.head.Host, Path: r.head.Path, Query: r.head.Query,
-		Listener: st.Name, PublicPort: st.PublicPort, TLS: r.conn.tls, Client: r.forwarding.Client, IsClientHidden: r.forwarding.IsHidden,
+		Listener: table.ListenerName(st.Name, st.Address), PublicPort: st.PublicPort, TLS: r.conn.tls, Client: r.forwarding.Client, IsClientHidden: r.forwarding.IsHidden,
 		Fields: &r.head, FromTrustedProxy: r.conn.headerRules.Trusted, Now: r.routedAt().UnixNano(), OnlyAdded: st.OnlyAdded}
 	r.routeAsArrived()
 	if r.conn.misdirected(st, r.head.Host) {

@@ -437,9 +437,6 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 		s.resizeCache(&cfg)
 		s.activeConfig.Store(newActiveConfig(cfg, states, s.accessLogWriter))
 		for i, l := range next {
-			if before := l.state.Load(); before.Name != states[i].Name {
-				s.freeName(states[i].Name, next)
-			}
 			s.useState(l, states[i])
 		}
 		for _, old := range s.listeners {

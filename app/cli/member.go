@@ -64,7 +64,11 @@ command then makes and renews the signatures. If the key must stay on another
 machine, use a signature made by "jetway sign".
 
 Only a signed member replaces a failed signed one at its address. An unsigned
-server there gets its requests until it is no longer listed.
+server there gets its requests until it is no longer listed. Any server there,
+also one of another domain, gets them for the seconds until gossip notices the
+failure, and from a paused load balancer for a second after it goes on. To rule
+that out, give each domain its own ports.
+If you delete a key that the command has found by itself, it stops signing.
 
 Exit codes: 0 the member has left, 1 it could not start, 2 the command line is
 wrong or a second signal came.`,

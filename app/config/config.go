@@ -84,7 +84,7 @@ type Config struct {
 	Name string `key:"loadbalancer.name,restart" is:"name" default:"lb1"`
 	// the zone of this load balancer, such as eu-central-1a; requests stay in it if this does not overload its members,
 	// see [balancing](balancing.md#zones); empty: the one that Kubernetes or AWS reports to membership.kubernetes or
-	// membership.aws. If all members of the zone respond with 503, only a health check sends their requests elsewhere
+	// membership.aws. That is judged by the number of requests: if all members of the zone are slow or respond with errors, only a health check sends their requests elsewhere
 	Zone string `key:"loadbalancer.zone"`
 	// Jetway rejects members and peers with another installation name
 	Installation string `key:"loadbalancer.installation,restart" is:"name" default:"default"`
@@ -200,7 +200,9 @@ func Load(path string) (*Config, error) {
 // savedIn is set, it uses the copy of the tenants file in this folder.
 func load(path string, data []byte, changed time.Time, savedIn string) (*Config, error) {
 	var unread error
-	c, d := decodeFile(path, data, variablesOrError(path, &unread))
+	d := newDecoder(path, variablesOrError(path, &unread))
+	d.savedIn = savedIn
+	c, _ := d.decodeText(path, data)
 	if unread != nil { // a default in place of a value can open what the value closes
 		return nil, unread
 	}
@@ -318,7 +320,10 @@ func Parse(file string, data []byte, env func(string) (string, bool)) (*Config, 
 }
 
 func decodeFile(path string, data []byte, env func(string) (string, bool)) (*Config, *decoder) {
-	d := newDecoder(path, env)
+	return newDecoder(path, env).decodeText(path, data)
+}
+
+func (d *decoder) decodeText(path string, data []byte) (*Config, *decoder) {
 	d.root, d.problems, d.warnings = parseTree(path, data, "at least the section services")
 	if (d.root == nil || d.root.Kind != yaml.MappingNode) && !IsFromWSO2(data) {
 		d.explainForeignText(data)

@@ -24,6 +24,7 @@ import (
 type decoder struct {
 	file         string
 	dir          string // relative file names start here
+	savedIn      string // the folder for state, if the text is its copy
 	lookupEnv    func(string) (string, bool)
 	environment  environment
 	filesToCheck []fileCheck

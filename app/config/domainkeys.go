@@ -1,14 +1,20 @@
 package config
 
 import (
+	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
+	"time"
 
 	"jetway/balancer"
+	"jetway/discovery/announce"
+	"jetway/internal/files"
 )
 
 // The extensions of the files that "jetway keygen domain" writes.
@@ -66,8 +72,46 @@ func (d *decoder) findDomainKey(at *clusterAt) string {
 	path := FindDomainKey(d.dir, at.Key, PublicKeyExtension)
 	if path != "" {
 		d.filesToCheck = append(d.filesToCheck, fileCheck{at.at, path, fileChecks()["domain keys"], false})
+	} else if saved := savedDomainKey(d.savedIn, at.Key); d.savedIn != "" {
+		if _, err := os.Stat(saved); err == nil {
+			return saved
+		}
 	}
 	return path
+}
+
+const savedKeyPrefix = "last-pub-"
+
+// savedDomainKey returns the name of the copy of a cluster's public keys. It counts only if the original has gone,
+// because the saved text of the configuration does not say that there was one.
+func savedDomainKey(stateDir string, c balancer.ClusterID) string {
+	return filepath.Join(stateDir, fmt.Sprintf("%s%.8x", savedKeyPrefix, sha256.Sum256([]byte(DomainKeyName(c)))))
+}
+
+// saveDomainKeys copies the public keys of the signed clusters, and removes the copies of others.
+func (c *Config) saveDomainKeys() error {
+	wanted := map[string]bool{}
+	for cluster, path := range c.SignatureKeyFiles {
+		saved := savedDomainKey(c.StateDir, cluster)
+		wanted[saved] = true
+		keys, err := readSmallFile(path)
+		if before, _ := readSmallFile(saved); err != nil || bytes.Equal(keys, before) {
+			continue
+		}
+		if _, err := announce.ParseDomainPublicKeys(keys); err != nil { // it has changed since it was loaded
+			continue
+		}
+		if err := files.ReplaceText(saved, 0o600, time.Time{}, string(keys)); err != nil {
+			return err
+		}
+	}
+	entries, _ := os.ReadDir(c.StateDir) // the next save tries again
+	for _, e := range entries {
+		if path := filepath.Join(c.StateDir, e.Name()); strings.HasPrefix(e.Name(), savedKeyPrefix) && !wanted[path] {
+			os.Remove(path)
+		}
+	}
+	return nil
 }
 
 // warnUnsignedMembers warns about every cluster that a member of another domain could get

@@ -36,6 +36,12 @@ func (c *Config) RoutingConfig(d tenant.Directory, numbers *tenant.PlanNumbers) 
 		}
 	}
 	b.Listeners = c.routingListeners()
+	if slices.ContainsFunc(b.Clusters, func(cl balancer.ClusterConfig) bool { return len(cl.Listeners) > 0 }) {
+		b.Addresses = map[string]string{}
+		for _, l := range c.Proxy.Listeners {
+			b.Addresses[l.Name] = l.Address
+		}
+	}
 	return b, nil
 }
 

@@ -61,10 +61,10 @@ func (c *Config) removeEditedTenants() {
 }
 
 // SaveCopy copies the configuration file and the tenants file, as they were when they
-// were loaded, to the folder for state. It does not copy certificates and keys.
+// were loaded, to the folder for state. Of certificates and keys, it copies only the public keys of domains.
 func (c *Config) SaveCopy() error {
 	saved := filepath.Join(c.StateDir, savedConfig)
-	if err := errors.Join(c.saveVariables(), c.saveTenants()); err != nil {
+	if err := errors.Join(c.saveVariables(), c.saveTenants(), c.saveDomainKeys()); err != nil {
 		return err
 	}
 	c.removeEditedTenants()

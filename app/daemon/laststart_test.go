@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/app/config"
+	"jetway/discovery/announce"
 	"jetway/internal/files"
 	"jetway/test/harness"
 )
@@ -444,4 +445,35 @@ services: {app: {hosts: [app.test], domains: {shared: {}, private: {tenants: [bo
 	f("", false, "gold", "pro")
 	f("", false, "private", "own", "no\n", "no\ndent,4,,yes\n")
 	f("apply_large_changes: true", false, "active", "is_on")
+}
+
+// TestCrashKeepsSignatures: only a file beside the configuration has switched them on.
+func TestCrashKeepsSignatures(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("STATE_DIRECTORY", dir)
+	path, key := filepath.Join(dir, "lb.conf"), filepath.Join(dir, "d.pub")
+	_, public, _ := announce.NewDomainKey("default")
+	if err := errors.Join(os.Mkdir(filepath.Join(dir, "lb1"), 0o700), os.WriteFile(path, []byte(reloadConf), 0o600),
+		os.WriteFile(filepath.Join(dir, "tenants.csv"), []byte("a,1\n"), 0o600), os.WriteFile(key, []byte(public), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	crashWith := func(cfg *config.Config, err error) (*config.Config, bool) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		newReloader(cfg, files.NewWatcher(), zerolog.Nop()).save(false)
+		os.Remove(key)
+		next, problem, err := LoadConfigOrSaved(path)
+		keys, keysErr := announce.ReadDomainKeys(next.SignatureKeyFiles)
+		if err != nil || keysErr != nil || (problem != nil) != (len(keys) > 0) {
+			t.Fatal(err, keysErr, problem, keys)
+		}
+		return next, len(keys) > 0
+	}
+	held, first := crashWith(config.Load(path))
+	_, second := crashWith(held, nil)
+	if _, afterReload := crashWith(config.Load(path)); !first || !second || afterReload {
+		t.Errorf("signatures after a crash: %t, another one: %t, a reload and a crash: %t", first, second, afterReload)
+	}
 }

@@ -119,7 +119,7 @@ func queryServer(ctx context.Context, cfg discovery.DNSConfig, network, server s
 		return nil, shortNetError(err)
 	case !r.Response || len(r.Question) != 1 || r.Question[0].Qtype != query.Question[0].Qtype || !strings.EqualFold(r.Question[0].Name, query.Question[0].Name):
 		return nil, errors.New("its response belongs to another question")
-	case r.Truncated:
+	case r.Truncated && (network == "udp" || len(r.Answer) == 0): // by TCP, there is no more to get; Consul also says so if it has cut only extras
 		return nil, fmt.Errorf("its response by %s is incomplete", strings.ToUpper(network))
 	case r.Rcode != dns.RcodeSuccess && r.Rcode != dns.RcodeNameError:
 		return nil, fmt.Errorf("it responded %s", dns.RcodeToString[r.Rcode])

@@ -160,6 +160,7 @@ func TestDNSFailures(t *testing.T) {
 	f(failure("it responded REFUSED"), func(_, r *dns.Msg, _ bool) { r.Rcode = dns.RcodeRefused })
 	f(failure("its response belongs to another question"), func(_, r *dns.Msg, _ bool) { r.Question[0].Name = "other.test." })
 	f(failure("its response belongs to another question"), func(_, r *dns.Msg, _ bool) { r.Response = false })
+	f("10.0.0.1:80=10.0.0.1/shop.test:80+0*0; 5s", func(_, r *dns.Msg, _ bool) { r.Truncated, r.Answer = true, records(t, "shop.test. 5 A 10.0.0.1") })
 	f(failure("its response by UDP is incomplete"), func(_, r *dns.Msg, _ bool) { r.Truncated = true })
 	f("10.0.0.1:80=10.0.0.1/shop.test:80+0*0; 10.0.0.2:80=10.0.0.2/shop.test:80+0*0; 5s", func(_, r *dns.Msg, tcp bool) {
 		r.Answer = records(t, "shop.test. 5 A 10.0.0.1")

@@ -26,6 +26,7 @@ func storedVersions() map[string]int {
 		"gossip.nodes":        1,
 		"last-ids":            1,
 		"last-keys":           1,
+		"last-pub-*":          1,
 		"last-start":          1,
 		"last-variables":      1,
 		"places-written":      1,

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 
 	"jetway/proxy/http1"
@@ -27,7 +28,8 @@ func FuzzTokenReadings(f *testing.F) {
 		cookieReadings(&r, "my_token", add)
 		cookies, _ := http.ParseCookie(string(header))
 		for _, c := range cookies {
-			if c.Name == "my_token" && c.Value != "" && !slices.Contains(found, c.Value) {
+			value := strings.TrimSpace(c.Value) // blanks make no other token
+			if c.Name == "my_token" && value != "" && !slices.ContainsFunc(found, func(v string) bool { return strings.TrimSpace(v) == value }) {
 				t.Fatalf("%q: found %q, a member finds %q", header, found, c.Value)
 			}
 		}

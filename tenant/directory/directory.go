@@ -53,7 +53,7 @@ const (
 // SQL is a database with a table of tenants.
 type SQL struct {
 	// use mysql also for MariaDB; sqlite reads a file, and only with the default query. Give all its writers one `journal_mode`: if one with `MEMORY`
-	// or `OFF` writes within a second after another, Jetway can read its open transaction. Jetway must be able to read the files `-journal`, `-wal` and `-shm` too, and see their locks, so mount the whole folder on the same machine. It reads the whole table and log after each change, and again after a checkpoint: with many tenants, keep a connection open and the log below about 50 MB. An open transaction without WAL mode gives 503, and so does an expression as the `DEFAULT` of an added column. It compares names as texts, and knows no collation but `NOCASE`
+	// or `OFF` writes within a second after another, Jetway can read its open transaction. Jetway must be able to read the files `-journal`, `-wal` and `-shm` too, and see their locks, so mount the whole folder on the same machine. It reads the whole table and log after each change, and again after a checkpoint: with many tenants, keep a connection open and the log below about 50 MB. An open transaction without WAL mode gives 503, and so does a `DEFAULT` of an added column other than a text or a decimal whole number, unless it is misread as 0. It compares names as texts, and knows no collation but `NOCASE`
 	Driver Driver `key:"driver,required" words:"postgres,mysql,sqlite"`
 	// address of the database in the format of its driver; if it comes from an environment variable, such as
 	// `${TENANTS_DSN}`, Jetway never shows it. Of several hosts, an earlier one is used again about a minute after its return; Jetway does not leave one that lags or denies a query,

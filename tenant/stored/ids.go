@@ -100,9 +100,13 @@ func (s *ids) skipGap(_, r store.Record, _ store.Origin) {
 // their Hold. If it returns more than 0, call decideBlocks, and try again.
 func (d *Directory) giveIDs(tenants []*Tenant, isWhole bool) (lacking int) {
 	s, chosen := &d.ids, map[tenant.ID]bool{}
+	highest, isAhead := tenant.ID(s.highest.Load()), false
 	for _, t := range tenants {
-		chosen[t.ID] = true
+		chosen[t.ID], isAhead = true, isAhead || Counted(t.ID) > highest
 		s.noteID(t.ID)
+	}
+	if isAhead && s.hasGap() && s.MayBeginHigh != nil && s.MayBeginHigh() { // it can be from a lost folder, which has given out the next ones too
+		s.SkipUpTo(s.afterLeap())
 	}
 	if tenants = slices.DeleteFunc(slices.Clone(tenants), func(t *Tenant) bool { return t.ID != 0 }); len(tenants) == 0 {
 		return 0

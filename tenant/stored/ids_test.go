@@ -300,3 +300,17 @@ func TestBegunApart(t *testing.T) {
 		})
 	}
 }
+
+// TestImportAfterFirstSignUp: the folder that has made the export has gone on counting.
+func TestImportAfterFirstSignUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := installation(t, 1)
+		p := w.ProcessOf(w.Hosts[0])
+		at(p).MayBeginHigh = func() bool { return true }
+		first, _ := create(p, "first", 0, "")
+		imported, _ := create(p, "imported", first.ID+rangeSize, "")
+		if next, err := create(p, "next", 0, ""); err != nil || next.ID < imported.ID+leap {
+			t.Errorf("%d follows %d: %v", next.ID, imported.ID, err)
+		}
+	})
+}
