@@ -224,6 +224,7 @@ func load(path string, data []byte, changed time.Time, savedIn string) (*Config,
 		}
 	}
 	if len(d.problems) == 0 {
+		c.files = append(c.files, d.filesAwaited...)
 		d.tryFilters()
 	}
 	if d.shortage != nil {

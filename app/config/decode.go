@@ -28,6 +28,7 @@ type decoder struct {
 	lookupEnv    func(string) (string, bool)
 	environment  environment
 	filesToCheck []fileCheck
+	filesAwaited []string // they are missing, and their return is a change
 	awsAccounts  []awsAccount
 	checked      map[[2]string]error       // see checkOnce
 	commands     []*command.Settings       // of all programs that Jetway starts

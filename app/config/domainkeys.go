@@ -74,6 +74,7 @@ func (d *decoder) findDomainKey(at *clusterAt) string {
 		d.filesToCheck = append(d.filesToCheck, fileCheck{at.at, path, fileChecks()["domain keys"], false})
 	} else if saved := savedDomainKey(d.savedIn, at.Key); d.savedIn != "" {
 		if _, err := os.Stat(saved); err == nil {
+			d.filesAwaited = append(d.filesAwaited, DomainKeyFiles(d.dir, at.Key, PublicKeyExtension)...)
 			return saved
 		}
 	}

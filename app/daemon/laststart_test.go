@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -472,6 +473,9 @@ func TestCrashKeepsSignatures(t *testing.T) {
 		return next, len(keys) > 0
 	}
 	held, first := crashWith(config.Load(path))
+	if !slices.Contains(held.AllFiles(), key) {
+		t.Error("the return of the key is not noticed")
+	}
 	_, second := crashWith(held, nil)
 	if _, afterReload := crashWith(config.Load(path)); !first || !second || afterReload {
 		t.Errorf("signatures after a crash: %t, another one: %t, a reload and a crash: %t", first, second, afterReload)
