@@ -188,7 +188,7 @@ func compareMembers(a, b *Member) int {
 // replaces the old one. It keeps the upstreams and states that are still in
 // use, and closes the others.
 func (r *Router) rebuildLocked() {
-	t := &Table{zone: r.zone, failOver: r.cfg.FailOver, adminHost: r.cfg.AdminHost, addresses: r.cfg.Addresses, filters: r.cfg.Filters, tenants: r.cfg.Tenants, admission: r.admission, hosts: map[string]*Host{}, folders: map[string][]*Host{}, moves: &r.moves}
+	t := &Table{zone: r.zone, failOver: r.cfg.FailOver, adminHost: r.cfg.AdminHost, addresses: r.cfg.Addresses, origin: r.cfg.Origin, filters: r.cfg.Filters, tenants: r.cfg.Tenants, admission: r.admission, hosts: map[string]*Host{}, folders: map[string][]*Host{}, moves: &r.moves}
 	t.places, t.orders = r.places, r.opts.Orders
 	old := r.table.Load()
 	if old != nil {

@@ -17,6 +17,7 @@ import (
 // Table is the immutable routing table that every request reads.
 type Table struct {
 	generation uint64
+	origin     *Origin
 	zone       string // of this load balancer; empty: not known
 	failOver   bool
 	adminHost  string

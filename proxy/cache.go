@@ -216,7 +216,7 @@ func (r *request) repeatInBackground() {
 			other.reduceMemoryTo(0)
 			s.refreshes.Add(-1)
 		}()
-		other.serveExchange(s.activeConfig.Load(), head, noFault)
+		other.serveExchange(head, noFault)
 	}()
 }
 

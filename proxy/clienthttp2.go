@@ -110,7 +110,7 @@ func (c *clientConn) serveStreamFrom(addr netip.Addr, s requestStream, f fault) 
 		sc.addr, sc.addrText, sc.headerRulesConfig = addr, addr.String(), nil
 	}
 	if f != noFault {
-		sc.serveExchange(c.server.activeConfig.Load(), []byte(s.Asked()), f)
+		sc.serveExchange([]byte(s.Asked()), f)
 		return
 	}
 	if sc.fill(headBuffer) == nil { // the request has arrived

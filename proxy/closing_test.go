@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"runtime"
 	"strings"
 	"testing"
@@ -165,6 +166,39 @@ func TestListenerLosesItsName(t *testing.T) {
 			t.Errorf("with the name at %s: %q", address, text)
 		}
 	}
+}
+
+// TestNewRoutesGetNewSettings: they allow an address that the client can claim only under the old ones.
+func TestNewRoutesGetNewSettings(t *testing.T) {
+	t.Parallel()
+	var cfg Config
+	p := startProxy(t, func(c *Config) {
+		c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+		cfg = *c
+	})
+	c, routing := dial(t, p.address), testRouting(t, balancer.ClusterConfig{MemberScheme: balancer.SchemeHTTP, AllowFrom: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}})
+	p.router.Configure(routing)
+	const begin, end = "GET / HTTP/1.1\r\nHost: a.test\r\n", "X-Forwarded-For: 10.0.0.1\r\n\r\n"
+	in := bufio.NewReader(c)
+	want := func(text string, status int) {
+		t.Helper()
+		io.WriteString(c, text)
+		res, err := http.ReadResponse(in, nil)
+		if err != nil || res.StatusCode != status {
+			t.Fatalf("%v, %v; want %d", res, err, status)
+		}
+		res.Body.Close()
+	}
+	want(begin+end+begin, 503) // it has no members
+	cfg.TrustedProxies, cfg.Origin = nil, new(balancer.Origin)
+	commit, _, err := p.Prepare(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer commit()
+	routing.Origin = cfg.Origin
+	p.router.Configure(routing)
+	want(end, 404)
 }
 
 // TestPauseWaitsForWriteOfLostConnection: unlike a member that has closed it, that one may still work.

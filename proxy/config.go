@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"jetway/balancer"
 	"jetway/internal/compat"
 	"jetway/proxy/accesslog"
 	"jetway/proxy/certs"
@@ -15,6 +16,8 @@ import (
 // Config is the part of loadbalancer.conf that the data path uses. Routing and
 // members come from the Router instead.
 type Config struct {
+	Origin *balancer.Origin // also that of the routes that go with it
+
 	// addresses for clients; if missing: `http` on port 8280, or with `acme`, `https` on port 443 and `http` on port 80, which redirects to it
 	Listeners []ListenerConfig `key:"loadbalancer.listeners"`
 	// longest waits; 0s: no limit, if this is allowed
@@ -83,7 +86,7 @@ type ListenerConfig struct {
 	// say that the client uses TLS, if it has TCP addresses, and `X-Forwarded-Port` is then the port in the header. `trusted_proxies` then applies to that address, and not to the sender. Without this key, such a header gets 400
 	ProxyProtocol bool `key:"proxy_protocol"`
 	// clients that may use HTTP/2: `tls`: those with TLS; `always`: also those without TLS that begin with HTTP/2, such as
-	// gRPC clients; `never`: none. Members get their header names in lower case, and a GET that only a later frame ends with an empty chunked body. If a response ends before its upload, Jetway resets the stream 250 ms later; Java 17, httpx and rarely curl 7.88 can then hang. Control characters in a member's header stay, so curl refuses that response
+	// gRPC clients; `never`: none. Members get their header names in lower case, and a GET that only a later frame ends with an empty chunked body. If a response ends before its upload, Jetway resets the stream 250 ms later; Java 17 and httpx can then hang, and curl 7.88 fail. Control characters in a member's header stay, so curl refuses that response
 	HTTP2 HTTP2Mode `key:"http2" words:"tls,always,never" default:"tls"`
 	// also offer [HTTP/3](https.md#http3), on the same port with UDP; needs tls. A connection stalls if the MTU of its path falls
 	HTTP3 bool `key:"http3"`
@@ -142,7 +145,7 @@ type Timeouts struct {
 	// to connect to a member
 	Connect time.Duration `key:"connect" default:"1s" min:"1ms"`
 	// from the end of the request, of which the kernel can still hold megabytes, to the response headers; gRPC calls can wait for upgrade_idle; `102 Processing` does not extend it.
-	// A client with `Connection: close` that leaves within about 350 ms counts as still waiting. Any other that closes its sending side counts as gone
+	// A client with `Connection: close` that leaves within about 350 ms counts as still waiting. Any other that closes its sending side counts as gone, and its member can miss the last megabytes of its upload
 	ResponseHeader time.Duration `key:"response_header" default:"60s"`
 	// without progress of a response body; a client must read about 200 KiB in this time, or it counts as gone. For an HTTP/2 client that stops reading its socket, only the value of `loadbalancer` counts. A requested key update of TLS 1.3
 	// breaks a connection to which Jetway has written nothing for this long, or for a minute at a member

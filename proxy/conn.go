@@ -319,21 +319,22 @@ func (c *clientConn) handshake(st *listenerState, ahead []byte) bool {
 // serveRequest serves one request. It returns false if the connection must
 // close, or if the client begins to use HTTP/2.
 func (c *clientConn) serveRequest() (more bool) {
-	cfg := c.server.activeConfig.Load()
-	head, f := c.readRequestHeaders(cfg)
+	head, f := c.readRequestHeaders(c.server.activeConfig.Load())
 	if head == nil && f == noFault {
 		return false
 	}
-	return c.serveExchange(cfg, head, f)
+	return c.serveExchange(head, f)
 }
 
 // serveExchange serves a request whose headers were read, with result f.
-func (c *clientConn) serveExchange(cfg *activeConfig, head []byte, f fault) (more bool) {
+func (c *clientConn) serveExchange(head []byte, f fault) (more bool) {
 	s := c.server
 	c.setWaitingForClientSince(time.Time{})
 	s.stats.inFlight.Add(1)
 	x := s.exchanges.Get().(*exchange)
+	cfg, table := s.configAndTable()
 	x.begin(c, cfg)
+	x.request.firstTable = table
 	served, isLate := false, s.leavesClients.Load() && !c.background
 	if isLate {
 		s.late.begin()

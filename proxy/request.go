@@ -30,8 +30,9 @@ type requestFacts struct {
 	conn        *clientConn
 	server      *Server
 	config      *activeConfig
-	startedAt   time.Time // when the headers were complete
-	endBy       time.Time // when timeouts.total is over; zero: no limit
+	firstTable  *balancer.Table // goes with config; nil: take the current one
+	startedAt   time.Time       // when the headers were complete
+	endBy       time.Time       // when timeouts.total is over; zero: no limit
 	phase       phase
 	generatedID [32]byte // request ID in hexadecimal
 	headBytes   int      // size of the request line and headers

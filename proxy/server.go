@@ -59,6 +59,7 @@ type Server struct {
 	router              *balancer.Router
 	log                 zerolog.Logger
 	activeConfig        atomic.Pointer[activeConfig]
+	preparedConfig      atomic.Pointer[activeConfig] // of the last reload; see configAndTable
 	stats               stats
 	meter               *meter.Meter
 	usualAmounts        [tenant.AmountsMax + 1]atomic.Int64 // estimates for tenants without their own, in the order of amountNames
@@ -431,11 +432,13 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 		}
 		states = append(states, state)
 	}
+	prepared := newActiveConfig(cfg, states, s.accessLogWriter)
+	s.preparedConfig.Store(prepared)
 	commit = func() {
 		defer s.mu.Unlock()
 		useLog()
 		s.resizeCache(&cfg)
-		s.activeConfig.Store(newActiveConfig(cfg, states, s.accessLogWriter))
+		s.activeConfig.Store(prepared)
 		for i, l := range next {
 			s.useState(l, states[i])
 		}
@@ -455,6 +458,18 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 		s.useUDPPortsLocked()
 	}
 	return commit, abort, nil
+}
+
+// configAndTable returns the two of one configuration, although a reload changes the routes first. Otherwise new routes
+// could rely on a header that the old settings let clients send.
+func (s *Server) configAndTable() (*activeConfig, *balancer.Table) {
+	cfg, table := s.activeConfig.Load(), s.router.Table()
+	if table.Origin() != cfg.Origin {
+		if next := s.preparedConfig.Load(); next != nil && next.Origin == table.Origin() {
+			return next, table
+		}
+	}
+	return cfg, table
 }
 
 // removeListener stops a listener. It closes idle connections immediately, the

@@ -80,7 +80,9 @@ func (x *exchange) parse(head []byte, f fault) fault {
 		r.dropAmounts()
 	}
 	r.phase = phaseRoute
-	r.table = r.server.router.Table()
+	if r.table = r.firstTable; r.table == nil {
+		r.table = r.server.router.Table()
+	}
 	r.generation = r.table.Generation()
 	return noFault
 }

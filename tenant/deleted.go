@@ -221,10 +221,19 @@ func (l *List) Deletions() iter.Seq2[string, Who] {
 
 // ReturningTenant returns a name that next takes from its tenant, and gives back to the deleted one that had it before, as an older copy
 // of the file does; empty: there is none. The credentials of the later tenant would then count for the earlier one.
-func (l *List) ReturningTenant(next *List) (first string) {
-	if next == nil {
+// stored has the deletions that the file does not note, as after an editor's; it may be nil.
+func (l *List) ReturningTenant(next *List, stored DeletedAt) (first string) {
+	if l == nil || next == nil {
 		return ""
 	}
+	next.Each(func(name []byte, is Facts) bool {
+		if stored != nil && is.ID > 0 && stored(name, is.ID) != 0 {
+			if was, before := l.Lookup(name, 0); before != Unknown && was.ID > 0 && was.ID != is.ID && (first == "" || string(name) < first) {
+				first = string(name)
+			}
+		}
+		return stored != nil
+	})
 	for name, deleted := range l.Deletions() {
 		was, before := l.Lookup([]byte(name), 0)
 		if is, after := next.Lookup([]byte(name), 0); before != Unknown && after != Unknown && is.ID == deleted.ID && was.ID != is.ID && (first == "" || name < first) {

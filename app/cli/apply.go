@@ -56,7 +56,8 @@ While its configuration is invalid, it can still name a key that an editor has d
 
 A tenants file that waits because it may be damaged, or renames a tenant or a guarding
 plan of the configuration, needs "jetway reload" first. Other large changes pass
-with a warning.
+with a warning, also those that wait in other files, such as a deleted DOMAIN.pub.
+If the apply then fails elsewhere, that load balancer does not go back.
 
 Once an apply has had such a change, a later one with an older copy undoes it
 like any other edit. So always begin with the files in use.

@@ -40,6 +40,7 @@ one. A file of users in another folder counts as a changed login. It misses the
 cost of a rule whose path goes to another service, and orders and own quotas
 that would end; "jetway apply --dry-run" finds these two. It does not see the
 own hosts in a database or service. Nor does it see those of inactive tenants.
+It ignores members from gossip, moves, secrets and rules with sub_domain.
 
 Exit codes: 0 the file is valid, 1 it is not, or more tenants would move than
 --max-moved-tenants allows, 2 the command line is wrong. Without --print and

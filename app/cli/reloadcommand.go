@@ -18,6 +18,15 @@ func reloadCommand() *cobra.Command {
 If the configuration has a mistake, Jetway changes nothing and keeps using the
 previous one; the command shows the problems.
 
+Members and listeners change a moment before or after the routes, and the last
+request on a connection from before the reload gets the new routes. So use two
+reloads, timeouts.drain apart, if new routes rely on a removed listener, on new
+client certificates or on the signatures of a new domain, and let no domain take
+the name that another one had until then.
+
+If you replace the folder of the configuration or its link, start Jetway with an
+absolute path in --config.
+
 With --dry-run, the running Jetway only checks the configuration. To test a new
 log file, it creates it.`,
 		Example: "  jetway reload --dry-run && jetway reload",

@@ -34,7 +34,9 @@ machine's file has it, even if a peer has a newer one; so it does for states and
 With a database or service, do this before another tenant gets the name. Later
 it is refused. Scripts should give --id: by the name alone, Jetway deletes the
 tenant that it has last seen with it, even if that one is only renamed. One
-that a deletion has spared always needs --id.`,
+that a deletion has spared always needs --id. A name that Jetway does not know
+gives only a note. While a peer still has the tenant in its file, it refuses the
+requests, but "jetway tenants list" can show it as active.`,
 		Example: "  jetway tenants remove acme.com\n  jetway tenants remove acme.com --id 42"}
 	var id idFlag
 	c.Flags().Var(&id, "id", "delete only the tenant with this `ID`, also if an editor has removed its line")

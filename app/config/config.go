@@ -119,11 +119,11 @@ type Config struct {
 	// available; see [sessions](sessions.md)
 	FailOver bool `key:"loadbalancer.fail_over" default:"true"`
 	// true: apply every valid change of a file at once; false: if a changed file removes a domain, all its members or the key
-	// `listeners`, switches signatures on or off, gives a service the own host of a tenant, gives a name in use back to its deleted tenant, or moves more than 10 % of the hosts or tenants (a rename counts twice, and a new domain also where an order has moved the tenant; changes between two loads add up), it waits for `jetway reload` or SIGHUP. The rename
+	// `listeners`, switches signatures on or off, loses the key of a sub-domain, gives a service the own host of a tenant, gives a name in use back to its deleted tenant, or moves more than 10 % of the hosts or tenants (a rename counts twice, and a new domain also where an order has moved the tenant; changes between two loads add up), it waits for `jetway reload` or SIGHUP. The rename
 	// of a tenant waits too if it would lose a guard: a rule with its name in the path or `Host`, or a host pattern with other guards or rules than its new one. Any guard
 	// of the new name at that place is enough. Jetway looks at one mention of the name, and tries regular expressions only on samples. It misses a name in other
 	// conditions, a tenant without an ID or in SQL or HTTP, and one that the same edit deactivates. Limits and quotas of a plan or rule are no guards, so their loss does not wait. Own hosts count also without their proof; those in SQL or HTTP only
-	// while they are cached, and not after a crash. An upgrade or a normal restart applies such a file, but an upgrade refuses to bring a deleted tenant back. `jetway status` then names the own hosts that a file or the store has lost
+	// while they are cached, and not after a crash. An upgrade or a normal restart applies such a file, but an upgrade refuses to bring a deleted tenant back. After a crash, only a deletion that the tenants file notes itself counts for this. `jetway status` then names the own hosts that a file or the store has lost
 	ApplyLargeChanges bool `key:"loadbalancer.apply_large_changes"`
 	// time between two decisions of the scaling policy wso2
 	ScalingInterval time.Duration `key:"loadbalancer.autoscaler_task_interval" default:"60s" min:"1s" max:"1h"`
@@ -345,6 +345,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	d.decode(d.writtenOut, "the configuration", keys, &f)
 	c := &f.Config
 	c.File, c.environment, c.SignatureKeyFiles, c.scaling = path, d.environment, map[balancer.ClusterID]string{}, map[balancer.ClusterID]clusterScaling{}
+	c.Proxy.Origin = new(balancer.Origin)
 	d.checkCompatibility(c)
 	if c.StateDir == "" {
 		c.StateDir = defaultStateDir(d.lookupEnv, c.Name)

@@ -69,31 +69,45 @@ func (d *decoder) findDomainKey(at *clusterAt) string {
 	if d.lookupEnv == nil { // the configuration is not of this host
 		return ""
 	}
-	path := FindDomainKey(d.dir, at.Key, PublicKeyExtension)
-	if path != "" {
-		d.filesToCheck = append(d.filesToCheck, fileCheck{at.at, path, fileChecks()["domain keys"], false})
-	} else if saved := savedDomainKey(d.savedIn, at.Key); d.savedIn != "" {
+	path, candidates := FindDomainKey(d.dir, at.Key, PublicKeyExtension), DomainKeyFiles(d.dir, at.Key, PublicKeyExtension)
+	for _, original := range candidates {
+		if original == path || d.savedIn == "" {
+			break
+		}
+		saved := savedDomainKey(d.savedIn, at.Key, original)
 		if _, err := os.Stat(saved); err == nil {
-			d.filesAwaited = append(d.filesAwaited, DomainKeyFiles(d.dir, at.Key, PublicKeyExtension)...)
+			d.filesAwaited = append(d.filesAwaited, candidates...)
 			return saved
 		}
 	}
+	if path != "" {
+		d.filesToCheck = append(d.filesToCheck, fileCheck{at.at, path, fileChecks()["domain keys"], false})
+	}
 	return path
+}
+
+// HasSubDomainKey reports whether the public keys of a cluster are those that are named after its sub-domain.
+func (c *Config) HasSubDomainKey(cluster balancer.ClusterID) bool {
+	path, own := c.SignatureKeyFiles[cluster], DomainKeyName(cluster)+PublicKeyExtension
+	return filepath.Base(path) == own || path == savedDomainKey(c.StateDir, cluster, own)
 }
 
 const savedKeyPrefix = "last-pub-"
 
 // savedDomainKey returns the name of the copy of a cluster's public keys. It counts only if the original has gone,
 // because the saved text of the configuration does not say that there was one.
-func savedDomainKey(stateDir string, c balancer.ClusterID) string {
-	return filepath.Join(stateDir, fmt.Sprintf("%s%.8x", savedKeyPrefix, sha256.Sum256([]byte(DomainKeyName(c)))))
+func savedDomainKey(stateDir string, c balancer.ClusterID, original string) string {
+	return filepath.Join(stateDir, fmt.Sprintf("%s%.8x", savedKeyPrefix, sha256.Sum256([]byte(DomainKeyName(c)+"/"+filepath.Base(original)))))
 }
 
 // saveDomainKeys copies the public keys of the signed clusters, and removes the copies of others.
 func (c *Config) saveDomainKeys() error {
 	wanted := map[string]bool{}
 	for cluster, path := range c.SignatureKeyFiles {
-		saved := savedDomainKey(c.StateDir, cluster)
+		saved := path
+		if !strings.HasPrefix(filepath.Base(path), savedKeyPrefix) {
+			saved = savedDomainKey(c.StateDir, cluster, path)
+		}
 		wanted[saved] = true
 		keys, err := readSmallFile(path)
 		if before, _ := readSmallFile(saved); err != nil || bytes.Equal(keys, before) {

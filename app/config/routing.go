@@ -21,7 +21,7 @@ func (c *Config) RoutingConfig(d tenant.Directory, numbers *tenant.PlanNumbers) 
 	if c.Ingress == nil { // its services come and go without a reload
 		resolver.SetServices(c.serviceNames())
 	}
-	b := balancer.Config{Clusters: slices.Concat(c.Clusters, c.siteClusters()), Tenants: resolver, FailOver: c.FailOver, AdminHost: c.Admin.Host}
+	b := balancer.Config{Origin: c.Proxy.Origin, Clusters: slices.Concat(c.Clusters, c.siteClusters()), Tenants: resolver, FailOver: c.FailOver, AdminHost: c.Admin.Host}
 	for i := range b.Clusters {
 		m := &b.Clusters[i].MemberTLS
 		for _, f := range [][2]string{{"ca_file", m.CAFile}, {"cert_file", m.CertFile}, {"key_file", m.KeyFile}} {

@@ -70,7 +70,7 @@ func doubtsOfFile(next *config.Config, oldTenants, nextTenants *tenantDirectory)
 	if name := oldTenants.list.CutTenant(nextTenants.list); name != "" {
 		changes = append(changes, fmt.Sprintf("tenant %s changes in the last line of the tenants file, which has no line end and may be cut off", name))
 	}
-	if name := oldTenants.list.ReturningTenant(nextTenants.list); name != "" {
+	if name := oldTenants.list.ReturningTenant(nextTenants.list, nextTenants.deletedAt); name != "" {
 		changes = append(changes, fmt.Sprintf("tenant %s gets the ID of the deleted one that had this name, so the tenants file may be an older copy", name))
 	}
 	return changes

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -158,6 +159,10 @@ func loadConfigOrSaved(file, containerFile string) (cfg *config.Config, problem,
 	}
 	last, lastErr := config.LoadSaved(dir, file)
 	if lastErr != nil { // it is damaged, or names a file that has gone
+		if err == nil && !errors.Is(lastErr, fs.ErrNotExist) {
+			cfg.Warnings = append(cfg.Warnings, config.Problem{File: file, Message: "this start after a crash or reboot has applied the files as they are, even a large change, " +
+				"because the saved configuration cannot be loaded: " + strings.ReplaceAll(lastErr.Error(), "\n", "; ")})
+		}
 		return cfg, nil, err
 	}
 	if problem = err; err == nil {

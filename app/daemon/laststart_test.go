@@ -450,11 +450,17 @@ services: {app: {hosts: [app.test], domains: {shared: {}, private: {tenants: [bo
 
 // TestCrashKeepsSignatures: only a file beside the configuration has switched them on.
 func TestCrashKeepsSignatures(t *testing.T) {
+	testCrashKeepsKey(t, "d.pub", "other.pub")
+	testCrashKeepsKey(t, "d@worker.pub", "d.pub")
+}
+
+func testCrashKeepsKey(t *testing.T, lost, kept string) {
 	dir := t.TempDir()
 	t.Setenv("STATE_DIRECTORY", dir)
-	path, key := filepath.Join(dir, "lb.conf"), filepath.Join(dir, "d.pub")
+	path, key := filepath.Join(dir, "lb.conf"), filepath.Join(dir, lost)
 	_, public, _ := announce.NewDomainKey("default")
-	if err := errors.Join(os.Mkdir(filepath.Join(dir, "lb1"), 0o700), os.WriteFile(path, []byte(reloadConf), 0o600),
+	_, other, _ := announce.NewDomainKey("default")
+	if err := errors.Join(os.Mkdir(filepath.Join(dir, "lb1"), 0o700), os.WriteFile(path, []byte(reloadConf), 0o600), os.WriteFile(filepath.Join(dir, kept), []byte(other), 0o600),
 		os.WriteFile(filepath.Join(dir, "tenants.csv"), []byte("a,1\n"), 0o600), os.WriteFile(key, []byte(public), 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -466,11 +472,14 @@ func TestCrashKeepsSignatures(t *testing.T) {
 		newReloader(cfg, files.NewWatcher(), zerolog.Nop()).save(false)
 		os.Remove(key)
 		next, problem, err := LoadConfigOrSaved(path)
-		keys, keysErr := announce.ReadDomainKeys(next.SignatureKeyFiles)
-		if err != nil || keysErr != nil || (problem != nil) != (len(keys) > 0) {
-			t.Fatal(err, keysErr, problem, keys)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return next, len(keys) > 0
+		inUse, _ := os.ReadFile(next.SignatureKeyFiles[next.Clusters[0].Key])
+		if (problem != nil) != (string(inUse) == public) {
+			t.Fatalf("without %s: %v, %s", lost, problem, inUse)
+		}
+		return next, problem != nil
 	}
 	held, first := crashWith(config.Load(path))
 	if !slices.Contains(held.AllFiles(), key) {
@@ -479,5 +488,25 @@ func TestCrashKeepsSignatures(t *testing.T) {
 	_, second := crashWith(held, nil)
 	if _, afterReload := crashWith(config.Load(path)); !first || !second || afterReload {
 		t.Errorf("signatures after a crash: %t, another one: %t, a reload and a crash: %t", first, second, afterReload)
+	}
+}
+
+func TestUnusableCopyIsReported(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("STATE_DIRECTORY", dir)
+	path, page := filepath.Join(dir, "lb.conf"), filepath.Join(dir, "page.html")
+	const text = `services: {app: {hosts: [a.test], members: ["10.0.0.1:80"]%s}}`
+	os.Mkdir(filepath.Join(dir, "lb1"), 0o700)
+	os.WriteFile(page, []byte("sorry"), 0o600)
+	os.WriteFile(path, fmt.Appendf(nil, text, ", pages: page.html"), 0o600)
+	cfg, err := config.Load(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	newReloader(cfg, files.NewWatcher(), zerolog.Nop()).save(false)
+	os.Remove(page)
+	os.WriteFile(path, fmt.Appendf(nil, text, ""), 0o600)
+	if cfg, _, err = LoadConfigOrSaved(path); err != nil || !strings.Contains(fmt.Sprint(cfg.Warnings), "page.html") {
+		t.Error(cfg, err)
 	}
 }

@@ -70,6 +70,7 @@ type tenantDirectory struct {
 	writtenAt int64                // see tenant.List.SetWrittenAt
 	missing   map[string]tenant.ID // tenants that earlier files had, for their deletion
 	edited    editedTenants        // of the file
+	deletedAt tenant.DeletedAt     // nil: the store has not been read
 	source    directory.Source     // nil: a file, or no directory
 	cache     *tenant.Cache        // in front of source
 	live      *tenant.Live         // tenants of the store
@@ -96,7 +97,7 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 	}
 	dir.Columns.IDColumnOptional, dir.Columns.IDCellOptional = false, false // they change with the domains, which keeps the cache
 	now := t.current()
-	next := &tenantDirectory{cfg: dir, loadedAt: time.Now()}
+	next := &tenantDirectory{cfg: dir, loadedAt: time.Now(), deletedAt: t.deletedAt}
 	if next.list, err = cfg.ReadTenantList(&t.plans); err != nil {
 		return nil, err
 	}

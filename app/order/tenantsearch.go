@@ -13,7 +13,7 @@ import (
 // TenantQuery chooses a page of tenants.
 type TenantQuery struct {
 	Limit     int     `query:"limit" default:"100" min:"1" max:"10000" doc:"largest number of tenants in the list"`
-	After     string  `query:"after" doc:"the field next of the page before"`
+	After     string  `query:"after" doc:"the field next of the page before; pages go by name, so a tenant that is renamed between two can be missed or listed twice"`
 	Search    string  `query:"search" doc:"only tenants whose name contains this; with a dot, also those with such an own host"`
 	ID        int64   `query:"id" doc:"only the tenant with this ID; 0 or empty: all"`
 	Plan      *string `query:"plan" doc:"only tenants with this plan; empty: without one"`

@@ -23,7 +23,7 @@ type Config struct {
 	Store bool `key:"store,optional"`
 	// a table (.csv, .tsv, .txt) with the columns name, id, active, plan and hosts, or a .yaml file with a list of sections
 	// with these keys; only name is required, and id if ranges place the tenants. A change counts when all files have been unchanged for a second, so a loop of `sed -i` or `>>` holds up all reloads. One of `jetway tenants` does not.
-	// Keep the comments `#removed` below the header and before `#deleted`. Commands leave out empty cells at the end of a row, unless other rows have them. Let other programs read IDs as text
+	// Keep the comments `#removed` below the header and before `#deleted`. Commands leave out empty cells at the end of a row, unless other rows have them. Let other programs read IDs as text. In YAML, `hosts` is one text, as in a CSV cell
 	TenantsFile string         `key:"file,optional" is:"file" check:"tenants"` // read by package config
 	Columns     tenant.Columns `key:",inline"`
 	// a table with the columns tenant and sha256, see [API keys](credentials.md#api-keys).

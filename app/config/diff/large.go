@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -96,6 +97,8 @@ func signatureChanges(old, next *config.Config) (changes []string) {
 			changes = append(changes, fmt.Sprintf("%s gives no more requests to unsigned members", c.Key))
 		case before != "" && after == "":
 			changes = append(changes, fmt.Sprintf("%s accepts unsigned members", c.Key))
+		case old.HasSubDomainKey(c.Key) && filepath.Base(after) == c.Key.Domain+config.PublicKeyExtension:
+			changes = append(changes, fmt.Sprintf("%s has lost its own key, and accepts members with that of its domain", c.Key))
 		}
 	}
 	return changes
