@@ -19,7 +19,7 @@ type Limits struct {
 	InFlight int `key:"tenant_in_flight"`
 	// requests of one tenant per second, such as 50 or 0.5; others get 429; 0: no limit. Peers without a direct link can each grant it all
 	Rate float64 `key:"tenant_rate" is:"rate"`
-	// requests of one tenant allowed at once after a pause; 0: as many as in one second. For the first seconds, each peer grants all of both
+	// requests of one tenant allowed at once after a pause; 0: as many as in one second. For the first seconds, each peer grants all of both. Peers divide the rate by recent demand, and do not share what is used up. So batches that go to each in turn can get it all at each, and a client that changes its peer can get 429 below the limit for some seconds. A changed burst begins full. If two rates are used up, `RateLimit` can name the faster one
 	Burst int `key:"tenant_burst" max:"1000000"`
 }
 

@@ -229,7 +229,8 @@ func tenantsAdvise() *cobra.Command {
 		Short: "Show who uses how much of each domain, and which moves would help",
 		Long: `Shows which tenants use how much of which domain, by their time at members in the
 last hour. It prints the "move" commands that would even out the load of the
-members, or give a tenant its own domain. It changes nothing.`,
+members, or give a tenant its own domain. It changes nothing. If the empty domain
+has too few members for the busiest tenant, it moves the others there instead.`,
 		Example: "  jetway tenants advise",
 		Args:    noArguments,
 	}, fixedPath("/api/v1/advice"), func(c *cobra.Command, v *admin.Advice) error {

@@ -50,8 +50,10 @@ the file that --drain-file names. To use the member again, remove the file.
 
 The check refuses some malformed responses that load balancers accept.
 
-After "serf force-leave -prune", restart the agent. One that waits for the name
-of another can need 30 seconds after that has left.
+After "serf force-leave -prune", restart the agent; a Serf agent needs "serf leave"
+first. One that waits for the name of another can need 30 seconds after that has
+left. A misspelled tag is noticed only by its case or separators; "wieght" counts
+as another tag, and is ignored.
 
 Instead of flags you can use a file (--file). The command reads the file again
 when it changes and on SIGHUP. Only changes of gossip, installation, state_dir

@@ -88,7 +88,7 @@ func tenantsTop() *cobra.Command {
 		Long: `Shows the tenants with the most requests since the start, and the state of the
 tenant directory. With peers, INSTALLATION is the total of all load balancers.
 Each of them reports only its 100 busiest tenants. WAIT has the requests that wait
-because the members are busy.
+because the members are busy. OVER LIMIT lacks the refusals of fair sharing.
 
 With --by, it shows the figures of the last hour on all load balancers, of any
 tenant: errors are responses with 5xx, latency is the 99th percentile, and time

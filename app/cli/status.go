@@ -28,7 +28,9 @@ func statusCommand() *cobra.Command {
 		Long: `Shows the state, listeners, configuration and domains of a running Jetway.
 
 If something is wrong, the first lines say what, the worst problem first. Each
-names the command that shows more. Warnings follow below the state.
+names the command that shows more. Warnings follow below the state. Without the
+section standby, it does not name a former peer that has stopped before it could
+hand over its usage, tenants and orders; only "jetway usage" does.
 
 Times without a zone are local. An expired certificate can be named twice.
 So can a peer that has been away since the start: by its address and by its name.`,

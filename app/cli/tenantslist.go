@@ -29,7 +29,8 @@ func tenantsList() *cobra.Command {
 meet; as JSON, one per line. It reads a tenants file or the store, also while
 Jetway does not run. With any other directory, or with --admin, it shows the
 tenants that the running Jetway knows. A filter needs the running Jetway.
-While it does not run, a missing state folder looks like an empty store.
+--suffering can miss a tenant that is refused in waves some seconds apart.
+While Jetway does not run, a missing state folder looks like an empty store.
 If the state differs between services, the strictest counts, also for --state.
 DOMAIN is the one in the directory. --domain also follows moves and cutovers.
 Until shortly after a partition, an own host can show at the tenant that has lost it.`,

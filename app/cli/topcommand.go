@@ -18,8 +18,9 @@ func topCommand() *cobra.Command {
 their members, the busiest tenants and the last events. It is updated every
 second. Domains and members with problems come first. It watches the 200 tenants
 with the most requests since the start; "jetway tenants top" ranks all.
-Requests that a quota, state, block, maintenance or empty domain refuses are only
-there, with --by requests.
+Requests that a quota, state, block, maintenance, empty domain or fair sharing
+refuses are only there, with --by requests. Of a flood, only "jetway status" and
+the webhook tenant.flooding tell; "tenants show" and the events do not.
 
 Press q to end it. Any other key draws the screen again.
 

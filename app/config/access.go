@@ -169,7 +169,7 @@ func (d *decoder) checkAccess(order []*filter.Rule, users []*clusterAt, ways map
 		if r.Filters.Redirect != nil && !mentions(&r.Filters, "respond") {
 			refuser := slices.IndexFunc(cmp.Or(ways[r], &way{}).targets, func(c *clusterAt) bool { return c.settings.Refuses() })
 			if refusing >= 0 || refuser >= 0 {
-				open("respond", "a request for the target of this redirect goes to a member, and does not get the respond of its domain",
+				open("respond", "a request for the target of this redirect is refused with 403, and does not get the respond of its domain",
 					"a target that the rule does not match, or respond: off in this rule if that is meant")
 			}
 		}

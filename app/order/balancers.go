@@ -73,7 +73,8 @@ Also remove its address from standby.peers and sites. Otherwise messages name it
 for that address, also if a new one there cannot be reached directly. If you have
 rebuilt one with an empty folder, bills fail until you forget it.
 
-Bills then lack the usage that only its state folder has. If it can still run,
+Bills then lack the usage that only its state folder has, and tenants and orders
+that only it had are lost with that folder. If it can still run,
 remove its address everywhere, run "jetway upgrade" there, and stop it: it then
 hands its usage over.
 

@@ -268,6 +268,23 @@ func TestKeysAreSavedBeforeTheyAreListed(t *testing.T) {
 	}
 }
 
+// TestKeysAreSavedBeforeTheyAreConfirmed: "serf keys" does not list them after a change.
+func TestKeysAreSavedBeforeTheyAreConfirmed(t *testing.T) {
+	t.Parallel()
+	cfg := Config{KeyFile: writeKey(t, NewSharedKey(), 0o600), StateDir: t.TempDir()}
+	s, err := startGossip(t, "lb", cfg).serf.currentSerf()
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := strings.TrimSpace(NewSharedKey())
+	for i, change := range []func(string) (*serf.KeyResponse, error){s.KeyManager().InstallKey, s.KeyManager().RemoveKey} {
+		_, err := change(key)
+		if next, _ := newKeyring(cfg.KeyFile, cfg.StateDir, zerolog.Nop()); err != nil || len(next.ring.GetKeys()) != 2-i {
+			t.Errorf("step %d: a restart finds %d keys: %v", i, len(next.ring.GetKeys()), err)
+		}
+	}
+}
+
 // TestRemovedKeyWithoutNewFile: on a full disk, the copy cannot be replaced. Here the path is too long for a temporary file.
 func TestRemovedKeyWithoutNewFile(t *testing.T) {
 	k, _ := newKeyring(writeKey(t, NewSharedKey(), 0o600), "", zerolog.Nop())

@@ -211,7 +211,7 @@ func (p *serfRunner) queryKeys(ctx context.Context) (KeyReport, error) {
 	responses := map[string]nodeKeys{} // by node
 	report := newKeyReport(nodesOf(s), responses, nil)
 	for round := 0; round < keyQueryRounds && len(report.Unresponsive) > 0 && err == nil; round++ {
-		err = queryKeysOnce(ctx, s, report.Nodes, responses)
+		err = queryKeysOnce(ctx, s, responses)
 		report = newKeyReport(nodesOf(s), responses, p.keys.ring.GetPrimaryKey())
 	}
 	return report, err
@@ -270,7 +270,13 @@ func newKeyReport(nodes []serf.Member, responses map[string]nodeKeys, own []byte
 
 // queryKeysOnce asks all nodes once and adds their responses. Serf's own key manager
 // returns only counts, but an operator needs the names of the nodes.
-func queryKeysOnce(ctx context.Context, s *serf.Serf, nodes int, responses map[string]nodeKeys) error {
+func queryKeysOnce(ctx context.Context, s *serf.Serf, responses map[string]nodeKeys) error {
+	awaited := map[string]bool{} // a node that was pruned from the list responds too
+	for _, n := range nodesOf(s) {
+		if _, has := responses[n.Name]; !has && n.Status == serf.StatusAlive {
+			awaited[n.Name] = true
+		}
+	}
 	resp, err := s.Query(listKeysQuery, nil, nil)
 	if err != nil {
 		return fmt.Errorf("cannot query the keys of the gossip pool: %w", err)
@@ -278,7 +284,7 @@ func queryKeysOnce(ctx context.Context, s *serf.Serf, nodes int, responses map[s
 	defer resp.Close()
 	late, cancel := context.WithDeadline(ctx, resp.Deadline())
 	defer cancel()
-	for len(responses) < nodes {
+	for len(awaited) > 0 {
 		select {
 		case <-late.Done():
 			return ctx.Err()
@@ -292,6 +298,7 @@ func queryKeysOnce(ctx context.Context, s *serf.Serf, nodes int, responses map[s
 			}
 			if err := codec.NewDecoderBytes(r.Payload[1:], &codec.MsgpackHandle{}).Decode(&keys); err == nil && keys.Result {
 				responses[r.From] = keys
+				delete(awaited, r.From)
 			}
 		}
 	}

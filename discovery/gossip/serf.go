@@ -86,11 +86,12 @@ func (p *serfRunner) openTransport(ml *memberlist.Config) (memberlist.Transport,
 		ml.BindPort = nt.GetAutoBindPort()
 		ml.AdvertisePort = ml.BindPort
 	}
-	return newFilterTransport(nt, p.filter, ml.IPAllowed), nil
+	return savingTransport{newFilterTransport(nt, p.filter, ml.IPAllowed), p}, nil
 }
 
 func (p *serfRunner) serfConfig(tags map[string]string) (*serf.Config, error) {
-	logger := log.New(&serfLog{log: p.log, onWarning: p.countWarning, beforeKeyList: p.saveKeys}, "", 0)
+	logger := log.New(&serfLog{log: p.log, onWarning: p.countWarning, beforeKeyList: p.saveKeys,
+		beforeKeyChange: func() { p.keysChangedAt.Store(new(time.Now())) }}, "", 0)
 	conf := serf.DefaultConfig()
 	conf.NodeName = p.name
 	conf.ProtocolVersion = serfVersion
@@ -196,4 +197,18 @@ func (invalidNodeFilter) NotifyAlive(n *memberlist.Node) error {
 		return errors.New("it does not speak the protocol of Serf") // with it, memberlist would refuse all joins
 	}
 	return nil
+}
+
+// savingTransport saves changed keys before it sends a packet, which can be the response that confirms the change.
+type savingTransport struct {
+	*filterTransport
+	runner *serfRunner
+}
+
+// WriteTo implements memberlist.Transport.
+func (t savingTransport) WriteTo(b []byte, address string) (time.Time, error) {
+	if at := t.runner.keysChangedAt.Load(); at != nil && time.Since(*at) < saveKeysInterval {
+		t.runner.saveKeys()
+	}
+	return t.filterTransport.WriteTo(b, address)
 }

@@ -19,7 +19,9 @@ type serfLog struct {
 	onWarning func(text string) // called for every warning; Serf may hold its locks meanwhile
 	// beforeKeyList is called before this node lists its keys, by which it confirms a change. Serf has no other hook there.
 	beforeKeyList func() error
-	limiter       discovery.LogLimiter
+	// beforeKeyChange is called before this node changes its keys for a query.
+	beforeKeyChange func()
+	limiter         discovery.LogLimiter
 }
 
 // Write takes one line such as "[WARN] memberlist: ...".
@@ -28,8 +30,11 @@ func (w *serfLog) Write(line []byte) (int, error) {
 	if !ok {
 		level, text = "", level
 	}
-	if text == "serf: Received list-keys query" {
+	switch text {
+	case "serf: Received list-keys query":
 		w.beforeKeyList() // it reports an error itself
+	case "serf: Received install-key query", "serf: Received use-key query", "serf: Received remove-key query":
+		w.beforeKeyChange()
 	}
 	to := zerolog.WarnLevel
 	switch strings.TrimPrefix(level, "[") {

@@ -67,6 +67,7 @@ type serfRunner struct {
 	log              zerolog.Logger
 	keys             *keyring // nil: no encryption
 	filter           *gossipFilter
+	keysChangedAt    atomic.Pointer[time.Time] // by a query; nil: never
 	nodes            *nodeCache
 	stalls           stallDetector
 	refreshRequested chan struct{}    // capacity 1: the list of nodes may have changed

@@ -13,7 +13,7 @@ import (
 type Respond struct {
 	// status of the response
 	Status int `key:"status" default:"200" min:"200" max:"599"`
-	// one line of text; `pages` do not apply, so without this or `file` the body is empty. Fixed responses and `redirect_to` have no `X-Request-Id`
+	// one line of text, without placeholders; `pages` do not apply, so without this or `file` the body is empty. Fixed responses and `redirect_to` have no `X-Request-Id`
 	Body string `key:"body,optional"`
 	// has the body, in place of `body`; Jetway keeps it in memory; UTF-16 becomes UTF-8, but its XML declaration stays, and other encodings need `content_type`; a file without a NUL byte counts as text and gets Unix line ends, and PDF and archives are refused
 	File string `key:"file,optional" is:"file" check:"any"`

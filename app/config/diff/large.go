@@ -97,23 +97,31 @@ func signatureChanges(old, next *config.Config) (changes []string) {
 			changes = append(changes, fmt.Sprintf("%s gives no more requests to unsigned members", c.Key))
 		case before != "" && after == "":
 			changes = append(changes, fmt.Sprintf("%s accepts unsigned members", c.Key))
-		case old.HasSubDomainKey(c.Key) && filepath.Base(after) == c.Key.Domain+config.PublicKeyExtension:
+		case old.HasSubDomainKey(c.Key) && isKeyOfDomain(after, c.Key):
 			changes = append(changes, fmt.Sprintf("%s has lost its own key, and accepts members with that of its domain", c.Key))
 		}
 	}
 	return changes
 }
 
-// unsignedSuccessors returns the new clusters without signatures that get the domain or a host of a removed one. A key file
+func isKeyOfDomain(path string, c balancer.ClusterID) bool {
+	return filepath.Base(path) == c.Domain+config.PublicKeyExtension
+}
+
+// unsignedSuccessors returns the new clusters with weaker or no signatures that get the domain or a host of a removed one. A key file
 // that has the name of its cluster does not follow a rename.
 func unsignedSuccessors(removed *balancer.ClusterConfig, old, next *config.Config) (changes []string) {
 	before := clustersByKey(old)
 	for _, c := range next.Clusters {
-		if !c.HasDomain() || c.Key.IsGuest() || before[c.Key] != nil || next.SignatureKeyFiles[c.Key] != "" {
+		if !c.HasDomain() || c.Key.IsGuest() || before[c.Key] != nil {
 			continue
 		}
-		if c.Key.Domain == removed.Key.Domain || slices.ContainsFunc(c.Hosts, func(h string) bool { return slices.Contains(removed.Hosts, h) }) {
+		switch key := next.SignatureKeyFiles[c.Key]; {
+		case c.Key.Domain != removed.Key.Domain && !slices.ContainsFunc(c.Hosts, func(h string) bool { return slices.Contains(removed.Hosts, h) }):
+		case key == "":
 			changes = append(changes, fmt.Sprintf("%s accepts unsigned members, unlike %s", c.Key, removed.Key))
+		case old.HasSubDomainKey(removed.Key) && isKeyOfDomain(key, c.Key):
+			changes = append(changes, fmt.Sprintf("%s accepts members with the key of its domain, unlike %s", c.Key, removed.Key))
 		}
 	}
 	return changes

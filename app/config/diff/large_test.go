@@ -154,4 +154,12 @@ func TestRenameLosesSignatures(t *testing.T) {
 	f(load("d", "mgt", true), load("e", "mgt", false), "domain d is removed; e/mgt accepts unsigned members, unlike d/mgt")
 	f(load("d", "mgt", true), load("d", "admin", true), "")
 	f(load("d", "mgt", false), load("d", "admin", false), "")
+	withKey := func(subDomain, file string) *config.Config {
+		c := load("d", subDomain, false)
+		c.SignatureKeyFiles[balancer.ClusterID{Domain: "d", SubDomain: subDomain}] = file
+		return c
+	}
+	f(withKey("mgt", "d@mgt.pub"), withKey("admin", "d.pub"), "d/admin accepts members with the key of its domain, unlike d/mgt")
+	f(withKey("mgt", "d@mgt.pub"), withKey("admin", "d@admin.pub"), "")
+	f(withKey("mgt", "d.pub"), withKey("admin", "d.pub"), "")
 }
