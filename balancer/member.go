@@ -28,7 +28,7 @@ type Member struct {
 	HTTP uint16 `key:"http,optional" json:"HTTP"`
 	// for HTTPS
 	HTTPS uint16 `key:"https,optional" json:"HTTPS"`
-	// `public port: port of the member`, for requests on that public port. A redirect to it is corrected only if it has the client's scheme, and without `listeners` and `url_rewrite.hostname`. It speaks TLS if the listener does, unless `member_scheme` says otherwise.
+	// `public port: port of the member`, for requests on that public port. A redirect to it is corrected only if it has the client's scheme, and without `listeners` and `url_rewrite.hostname`. One from it to the member's main port keeps the client's port. It speaks TLS if the listener does, unless `member_scheme` says otherwise.
 	// It gets no health checks, and its failures count for the whole member
 	Ports []PortMapping `key:"port_mapping" is:"port mapping" json:"Ports"`
 	// share of the load relative to other members

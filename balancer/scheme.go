@@ -76,3 +76,6 @@ func (c *ClusterConfig) WhyNoPort(m *Member, l Listener) (reason, cure string) {
 	}
 	return "it has no https port, but other members of its cluster have one", "https, or member_scheme: http"
 }
+
+// isMainPort reports whether a port is not only a mapped one.
+func (m *Member) isMainPort(port uint16) bool { return port == m.HTTP || port == m.HTTPS }

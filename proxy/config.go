@@ -108,7 +108,8 @@ func (l *ListenerConfig) isSecure() bool { return l.TLS != nil || l.TLSInFront }
 type TLSConfig struct {
 	// Jetway selects one by the server name (SNI) and by the keys that the client can use; the first is the default; can be empty if there is `loadbalancer.acme`.
 	// Without `acme`, nothing warns if none covers a host, also after a renewal.
-	// One for an IP address must be the first. One without DNS names counts for its common name, which browsers refuse
+	// One for an IP address must be the first. One without DNS names counts for its common name, which browsers refuse.
+	// A client without a known name gets the first that it can use, so put the two of RSA and ECDSA together. A session can be resumed under another name, and after its certificate has expired
 	Certificates []certs.Certificate `key:"certificates"`
 	// PEM, CAs that sign client certificates; members get the subject as X-Client-Cert-Subject; empty: no client certificates. With TLS 1.3, GnuTLS 3.7 (wget) may send no
 	// RSA certificate, so use ECDSA, and wolfSSL 5.5 must not resume sessions. A certificate with an RSA-PSS key or a negative

@@ -33,6 +33,8 @@ to the domain that you name, even if a finished release has replaced that.
 With peers, run the command on one of them,
 but look at the list on each, because it counts only the requests there.
 Those that an allow_from refuses can count for the wrong domain.
+A move, cutover or release needs a member that is up, but does not check that it
+has a port for each listener.
 A cutover outranks a move at a load balancer that has not heard of it yet.
 Each site has its own moves. One that is away while the tenant gets its new place
 and then another one keeps its move, so look at "jetway orders" there afterwards.

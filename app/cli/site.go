@@ -33,7 +33,8 @@ Run the command on a load balancer of this site. Its peers follow.`,
 		verb = "undrain"
 		c.Use, c.Short = "undrain SITE", "Serve the requests of this site here again"
 		c.Long = `Serves the requests that arrive at this site here again: a tenth of them at once,
-and all after 30 seconds. Sessions that have moved to another site stay there.`
+and all after 30 seconds. Sessions that have moved to another site stay there.
+A load balancer that was away since the drain begins these 30 seconds anew for all.`
 		c.Example = "  jetway site undrain eu"
 	}
 	c.Args = func(_ *cobra.Command, args []string) error {

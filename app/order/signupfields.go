@@ -214,7 +214,7 @@ const targetMax = 1000
 func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	h.Host, h.Target = strings.TrimSuffix(h.Host, "."), strings.ReplaceAll(h.Target, stored.NameMark, t.Name)
 	if _, ok := tenant.CleanName(h.Host); !ok || !strings.Contains(h.Host, ".") || strings.HasSuffix(h.Host, ".") {
-		return "", fmt.Errorf("%s is not a host name; expected one such as shop.acme.com, in ASCII and without a scheme or port", text.Quote(h.Host))
+		return "", fmt.Errorf("%s is not a host name; expected one such as shop.acme.com, in ASCII (xn--) and without a scheme or port", text.Quote(h.Host))
 	}
 	if mustWork && tenant.IsAddress(h.Host) && !hasHost(t, h.Host) {
 		return "", fmt.Errorf("%s is an IP address; expected a host name such as shop.acme.com", h.Host)

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/crypto/bcrypt"
@@ -58,7 +59,7 @@ func (u *Users) Add(content string) error {
 // Usable returns a file for Add. It lacks the users that have an unusable line, or two lines, because the other one can be
 // an old password. ignored says which, like the error of Add. err says that it is another kind of file.
 func Usable(content string) (usable string, ignored []error, err error) {
-	normal, err := text.Normalize([]byte(content)) // a caller can take a file with a NUL for no text, and leave it as it is
+	normal, err := text.Normalize([]byte(hideReturnsInNames(content))) // a caller can take a file with a NUL for no text, and leave it as it is
 	if err != nil {
 		return "", nil, err
 	}
@@ -96,6 +97,21 @@ func Usable(content string) (usable string, ignored []error, err error) {
 	return b.String(), ignored, nil
 }
 
+// hideReturnsInNames puts another control character in place of a CR that htpasswd has taken as a part of a name. As a
+// line end, it would make "x\radmin" the user admin.
+func hideReturnsInNames(content string) string {
+	if !strings.Contains(content, "\n") || !strings.Contains(content, "\r") || strings.Contains(content, "\x00") { // UTF-16 is not from htpasswd
+		return content
+	}
+	lines := strings.Split(content, "\n")
+	for i, l := range lines {
+		if name, rest, has := strings.Cut(l, ":"); has {
+			lines[i] = strings.ReplaceAll(name, "\r", "\x01") + ":" + rest
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
 // inHeader returns a name as a member reads it.
 func inHeader(name string) string {
 	b := []byte(name)
@@ -104,7 +120,7 @@ func inHeader(name string) string {
 			b[i] = ' '
 		}
 	}
-	return strings.Trim(string(b), " ")
+	return strings.TrimSpace(string(b))
 }
 
 // Remaining returns the lines of a usable file whose users an earlier one has too.
@@ -152,7 +168,7 @@ func parse(content string) iter.Seq[line] {
 	form := regexp.MustCompile(`^(?:\$(1|apr1|5|6)\$(?:rounds=(\d{4,7})\$)?([^$]{0,16})\$([./\w]{22,86})|\{SHA\}[+/\w]{27}=|\$2[aby]\$\d\d\$[./\w]{53})$`)
 	return func(yield func(line) bool) {
 		for i, s := range strings.Split(content, "\n") {
-			l := line{number: i + 1, text: strings.TrimSpace(s)}
+			l := line{number: i + 1, text: strings.TrimLeft(strings.TrimRightFunc(s, unicode.IsSpace), " \t")}
 			if l.text == "" || text.IsComment(l.text) {
 				continue
 			}

@@ -66,3 +66,16 @@ func TestNULLocksOutOneUser(t *testing.T) {
 		}
 	}
 }
+
+// TestNameBecomesNoOther: htpasswd takes any name without a colon.
+func TestNameBecomesNoOther(t *testing.T) {
+	const hash = ":{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M=" // of "test"
+	for file, isAdmin := range map[string]bool{"x\radmin" + hash + "\n": false, "#\radmin" + hash + "\n": false, "\radmin" + hash + "\n": false, "\u00a0admin" + hash + "\n": false,
+		"# all\rann" + hash + "\radmin" + hash + "\r": true, "ann" + hash + "\radmin" + hash + "\n": true, "\r\n admin" + hash + "\r\n": true} {
+		usable, _, _ := Usable(file)
+		var u Users
+		if err := u.Add(usable); err != nil || u.Check("admin", []byte("test")) != isAdmin {
+			t.Errorf("%q: %v; want admin: %t", file, err, isAdmin)
+		}
+	}
+}

@@ -20,7 +20,7 @@ type Options struct {
 	// Without `stale_if_error`, an error with `max-age` then replaces it
 	StaleWhileRevalidate time.Duration `key:"stale_while_revalidate"`
 	// the same while members fail.
-	// Requests that waited for an equal one then try the member themselves. Only a GET notices that a page is gone
+	// Requests that waited for an equal one then try the member themselves. Only a GET notices that a page is gone. In an elastic domain without members, a request first waits for one, and a hit starts one
 	StaleIfError time.Duration `key:"stale_if_error"`
 	// larger bodies are not stored.
 	// A compressed entry has no ranges, and Jetway asks for ranges without compression. So a client that resumes a compressed download needs an
