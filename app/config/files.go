@@ -243,7 +243,7 @@ func readSmallFile(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	data, err := text.Normalize([]byte(saved))
+	data, err := text.Normalize([]byte(htpasswd.HideReturnsInNames(saved)))
 	if err == nil && bytes.IndexByte(data, 0) >= 0 { // it is no text, such as an image for respond
 		return []byte(saved), nil
 	}

@@ -59,7 +59,7 @@ func (u *Users) Add(content string) error {
 // Usable returns a file for Add. It lacks the users that have an unusable line, or two lines, because the other one can be
 // an old password. ignored says which, like the error of Add. err says that it is another kind of file.
 func Usable(content string) (usable string, ignored []error, err error) {
-	normal, err := text.Normalize([]byte(hideReturnsInNames(content))) // a caller can take a file with a NUL for no text, and leave it as it is
+	normal, err := text.Normalize([]byte(HideReturnsInNames(content))) // a caller can take a file with a NUL for no text, and leave it as it is
 	if err != nil {
 		return "", nil, err
 	}
@@ -97,19 +97,26 @@ func Usable(content string) (usable string, ignored []error, err error) {
 	return b.String(), ignored, nil
 }
 
-// hideReturnsInNames puts another control character in place of a CR that htpasswd has taken as a part of a name. As a
-// line end, it would make "x\radmin" the user admin.
-func hideReturnsInNames(content string) string {
+// HideReturnsInNames puts another control character in place of a CR that htpasswd has taken as a part of a name. As a
+// line end, it would make "x\radmin" the user admin. Only lines with a hash change, so it can come before text.Normalize for any file.
+func HideReturnsInNames(content string) string {
 	if !strings.Contains(content, "\n") || !strings.Contains(content, "\r") || strings.Contains(content, "\x00") { // UTF-16 is not from htpasswd
 		return content
 	}
 	lines := strings.Split(content, "\n")
 	for i, l := range lines {
-		if name, rest, has := strings.Cut(l, ":"); has {
+		if name, rest, has := strings.Cut(l, ":"); has && strings.Contains(name, "\r") && isHash(rest) {
 			lines[i] = strings.ReplaceAll(name, "\r", "\x01") + ":" + rest
 		}
 	}
 	return strings.Join(lines, "\n")
+}
+
+func isHash(s string) bool {
+	for l := range parse("user:" + s) {
+		return l.check != nil
+	}
+	return false
 }
 
 // inHeader returns a name as a member reads it.
