@@ -201,7 +201,7 @@ func (c *Cluster) addView(l Listener, r *Router) {
 			continue
 		}
 		e := u.endpointLocked(endpointKind{port, tls, c.Config.MemberProtocol == MemberHTTP2, c.Config.NoKeepAlive, c.Config.MemberTLS}, r.opts.NewConnPool)
-		if at := c.checkAt[k]; at == nil || !u.Member().isMainPort(at.port) && u.Member().isMainPort(port) {
+		if at := c.checkAt[k]; at == nil || len(c.Config.Listeners) == 0 && !u.Member().isMainPort(at.port) && u.Member().isMainPort(port) {
 			c.checkAt[k] = e
 		}
 		v.slots = append(v.slots, memberSlot{u.loadState, u.subDomainMask(c.Config.Key.SubDomain), 1 / float64(u.Weight()), e})

@@ -2,7 +2,7 @@ package balancer
 
 import "testing"
 
-// TestChecksGoToMainPort: also if the first listener leads to a mapped one.
+// TestChecksGoToMainPort: also if the first listener leads to a mapped one, unless the service may not use the other.
 func TestChecksGoToMainPort(t *testing.T) {
 	cfg, m := example(t), member("jet", "j1", 9001)
 	cfg.Listeners, m.Ports = []Listener{{Name: "admin", PublicPort: 8280}, {Name: "http", PublicPort: 80}}, []PortMapping{{8280, 9002}}
@@ -10,7 +10,12 @@ func TestChecksGoToMainPort(t *testing.T) {
 		cfg.Clusters[i].Health = standard()
 		cfg.Clusters[i].Health.Type = CheckTCP
 	}
-	if c := newRouter(t, cfg, m).Table().byKey[ClusterID{Domain: "jet", SubDomain: DefaultSubDomain}]; c.checkAt[0].port != m.HTTP {
-		t.Errorf("checks go to port %d", c.checkAt[0].port)
+	for want, listeners := range map[uint16][]string{9001: nil, 9002: {"admin"}} {
+		for i := range cfg.Clusters {
+			cfg.Clusters[i].Listeners = listeners
+		}
+		if c := newRouter(t, cfg, m).Table().byKey[ClusterID{Domain: "jet", SubDomain: DefaultSubDomain}]; c.checkAt[0].port != want {
+			t.Errorf("with the listeners %v, checks go to port %d", listeners, c.checkAt[0].port)
+		}
 	}
 }

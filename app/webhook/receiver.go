@@ -30,7 +30,7 @@ type Config struct {
 	Secret string `key:"secret" is:"secret"`
 	// a file with one secret in each line, instead of secret
 	SecretFile string `key:"secret_file" is:"file" check:"webhook secrets"`
-	// the events that it gets; if missing: all. A quota that you raise, or whose tenant you delete, within 2 s after it was reached can go without an event. If a file, database or service renames a tenant during
+	// the events that it gets; if missing: all. A quota that you raise, or whose tenant you delete, within 2 s after it was reached can go without an event. So can a refusal in the last second before a stop or upgrade. If a file, database or service renames a tenant during
 	// the request that reaches its quota, the event waits for its next one. Usage that only the database has, as of a killed or rebuilt load balancer, comes an hour after its period. After a restore without a database, an ID can come again with less usage; keep the first
 	Types []string `key:"types" words:"quota.reached,usage.recorded,tenant.limited,tenant.flooding,tenant.suffering,tenant.conflict,host.changed,release.ended,cutover.ended"`
 	// PEM; empty: the system's CAs

@@ -226,6 +226,15 @@ func newCheck(parts []string) check {
 	return func(p []byte) bool { return subtle.ConstantTimeCompare([]byte(sum(p)), []byte(want)) == 1 }
 }
 
+// DropLookAlikes removes the users whom members would take for another one. Usable has done so within a file.
+func (u *Users) DropLookAlikes() {
+	for name := range u.checks {
+		if plain := inHeader(name); plain != name && u.checks[plain] != nil {
+			delete(u.checks, name)
+		}
+	}
+}
+
 // Len returns the number of users.
 func (u *Users) Len() int { return len(u.checks) }
 

@@ -79,3 +79,13 @@ func TestNameBecomesNoOther(t *testing.T) {
 		}
 	}
 }
+
+func TestLookAlikeInAnotherFile(t *testing.T) {
+	const hash = ":{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M=\n"
+	var u Users
+	u.Add("admin" + hash)
+	u.Add("admin " + hash + "\x01admin" + hash + "ann " + hash)
+	if u.DropLookAlikes(); u.Len() != 2 || !u.Check("admin", []byte("test")) || u.Check("admin ", []byte("test")) {
+		t.Errorf("%d users", u.Len())
+	}
+}

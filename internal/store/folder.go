@@ -68,13 +68,17 @@ func crc(parts ...[]byte) (sum uint32) {
 // FolderName is that of the Folder in state_dir.
 const FolderName = "store"
 
-// CheckReadable returns an error if the Folder at path has files that cannot be opened. Unlike damaged ones, they can be mended.
+// CheckReadable returns an error if the Folder at path has files that cannot be read. Unlike damaged ones, they can be mended.
 func CheckReadable(path string) error {
 	list, _, err := (&Folder{Path: path}).openAll()
+	err = exceptMissing(err)
 	for _, file := range list {
+		if _, failed := io.Copy(io.Discard, file); err == nil {
+			err = failed
+		}
 		file.Close()
 	}
-	return exceptMissing(err)
+	return err
 }
 
 func exceptMissing(err error) error {
@@ -101,7 +105,10 @@ func (f *Folder) Read(take func(batch []byte) error) (whole bool) {
 	for _, file := range list {
 		f.sizes[file.Name()] = 0
 		isIdle := syscall.Flock(int(file.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) == nil
-		switch isWhole := readFile(file, take); {
+		watched := &watchedFile{File: file}
+		switch isWhole := readFile(watched, take); {
+		case watched.err != nil: // it can be intact, so it stays for the next start
+			err, f.problems = watched.err, append(f.problems, fmt.Sprintf("Jetway cannot read %s: %v; %s", f.Path, watched.err, mayLack))
 		case !isWhole:
 			f.damaged = append(f.damaged, file.Name())
 		case isIdle:
@@ -170,8 +177,25 @@ func (f *Folder) openAll() (list []*os.File, isComplete bool, err error) {
 	return list, isComplete, err
 }
 
+// watchedFile keeps the first failure of the system, which says nothing about the content.
+type watchedFile struct {
+	*os.File
+	err error
+}
+
+func (f *watchedFile) Read(b []byte) (int, error) { return f.note(f.File.Read(b)) }
+
+func (f *watchedFile) ReadAt(b []byte, at int64) (int, error) { return f.note(f.File.ReadAt(b, at)) }
+
+func (f *watchedFile) note(n int, err error) (int, error) {
+	if f.err == nil && err != io.EOF {
+		f.err = err
+	}
+	return n, err
+}
+
 // readFile passes on all batches that are intact, and reports whether that is all that was ever confirmed.
-func readFile(file *os.File, take func([]byte) error) (whole bool) {
+func readFile(file *watchedFile, take func([]byte) error) (whole bool) {
 	start := make([]byte, firstBatch)
 	_, err := io.ReadFull(file, start)
 	info, statErr := file.Stat() // afterwards, because the file can grow
@@ -217,7 +241,7 @@ const batchSizeMax = 256 << 20
 
 // nextBatch returns the first place from which a batch may begin; -1: there is none. A batch begins with the name of a
 // kind, which excludes nearly all places without reading a batch.
-func nextBatch(file *os.File, from, size int64) int64 {
+func nextBatch(file io.ReaderAt, from, size int64) int64 {
 	in := bufio.NewReader(io.NewSectionReader(file, from, size-from))
 	for at := from; ; at++ {
 		b, err := in.Peek(frameSize + 4)

@@ -189,3 +189,17 @@ func TestBackupOverEarlierFile(t *testing.T) {
 		}
 	}
 }
+
+// TestUnreadableFileIsNotDamaged: it can be whole at the next start. A folder in its place opens, but cannot be read.
+func TestUnreadableFileIsNotDamaged(t *testing.T) {
+	f := Folder{Path: t.TempDir()}
+	if err := os.Mkdir(filepath.Join(f.Path, "a"+fileSuffix), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if CheckReadable(f.Path) == nil {
+		t.Error("a start goes on")
+	}
+	if f.Read(func([]byte) error { return nil }) || len(f.damaged)+len(f.taken) > 0 || len(f.Problems()) != 1 {
+		t.Errorf("damaged: %v, taken: %v, problems: %q", f.damaged, f.taken, f.Problems())
+	}
+}

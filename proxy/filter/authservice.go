@@ -186,7 +186,7 @@ func (a *authService) send(c *fasthttp.HostClient, req *fasthttp.Request, res *f
 	case errors.Is(err, errNotConnected), errors.Is(err, fasthttp.ErrTimeout), errors.Is(err, fasthttp.ErrNoFreeConns):
 		return err
 	case errors.Is(err, fasthttp.ErrConnectionClosed):
-		return errors.New("it has closed the connection without a response; with TLS, it may want a client certificate")
+		return errors.New("it has closed the connection without a whole response; with TLS, it may want a client certificate")
 	case err != nil: // its text can quote cookies
 		return fmt.Errorf("its response is invalid, incomplete, or has more than %d KiB of headers", authHeaderBytes>>10)
 	case status < 200 || status >= 500 && !a.hasPages:

@@ -174,7 +174,7 @@ type ExecConfig struct {
 // WebhookConfig configures the driver "webhook", which posts orders to an HTTP
 // service.
 type WebhookConfig struct {
-	// http:// or https://
+	// http:// or https://; repeats ignore `Retry-After`
 	URL string `key:"url,required" is:"URL" query:"secret"`
 	// key for signing the orders, HMAC-SHA256 in X-Jetway-Signature; empty: no signature
 	Secret string `key:"secret" is:"secret"`
