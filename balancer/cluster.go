@@ -22,6 +22,7 @@ type Cluster struct {
 	State        *ClusterState
 	Upstreams    []*Upstream // sorted by ID
 	checkAt      []*Endpoint // for each upstream, where to check its health; nil: no listener uses it
+	checkRanks   []uint8     // of each of these, see checkRank
 	views        []ListenerView
 	currentViews int // the first so many; the others are for removed listeners
 
@@ -193,6 +194,9 @@ func (c *Cluster) addView(l Listener, r *Router) {
 	// A backup member does not count: with an HTTPS port, it would get all requests of HTTPS
 	// clients if the others have only plain ports.
 	https := slices.ContainsFunc(c.Upstreams, func(u *Upstream) bool { return u.Member().HTTPS != 0 && !u.Member().Backup })
+	isAllowed := len(c.Config.Listeners) == 0 || slices.ContainsFunc(r.cfg.Listeners, func(same Listener) bool {
+		return same.PublicPort == l.PublicPort && same.TLS == l.TLS && slices.Contains(c.Config.Listeners, same.Name)
+	})
 	v := ListenerView{publicPort: l.PublicPort, tls: l.TLS, config: c.Config, state: c.State, backups: &c.State.backups,
 		policy: policyNamed(c.Config.Balance), randomSource: r.opts.Random, outages: &r.outages, slots: make([]memberSlot, 0, len(c.Upstreams))}
 	for k, u := range c.Upstreams {
@@ -201,8 +205,8 @@ func (c *Cluster) addView(l Listener, r *Router) {
 			continue
 		}
 		e := u.endpointLocked(endpointKind{port, tls, c.Config.MemberProtocol == MemberHTTP2, c.Config.NoKeepAlive, c.Config.MemberTLS}, r.opts.NewConnPool)
-		if at := c.checkAt[k]; at == nil || len(c.Config.Listeners) == 0 && !u.Member().isMainPort(at.port) && u.Member().isMainPort(port) {
-			c.checkAt[k] = e
+		if rank := checkRank(isAllowed, u.Member(), port); rank > c.checkRanks[k] {
+			c.checkAt[k], c.checkRanks[k] = e, rank
 		}
 		v.slots = append(v.slots, memberSlot{u.loadState, u.subDomainMask(c.Config.Key.SubDomain), 1 / float64(u.Weight()), e})
 	}

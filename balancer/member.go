@@ -29,7 +29,7 @@ type Member struct {
 	// for HTTPS
 	HTTPS uint16 `key:"https,optional" json:"HTTPS"`
 	// `public port: port of the member`, for requests on that public port. A redirect to it is corrected only if it has the client's scheme, and without `listeners` and `url_rewrite.hostname`. One from it to the member's main port keeps the client's port. It speaks TLS if the listener does, unless `member_scheme` says otherwise.
-	// It gets health checks only if the first listener leads there, and either all do or the service has `listeners`. Its failures count for the whole member
+	// It gets health checks only if no listener of the service leads to the main port. Its failures count for the whole member
 	Ports []PortMapping `key:"port_mapping" is:"port mapping" json:"Ports"`
 	// share of the load relative to other members
 	Weight int `key:"weight" default:"1" min:"1" max:"1000" json:"Weight"` // up to MaxWeight

@@ -230,7 +230,7 @@ func (r *Router) buildLocked(t *Table, clusters []*ClusterConfig, members []*Mem
 		c.Upstreams = t.PoolOf(c).Upstreams
 	}
 	for _, c := range t.clusters {
-		c.checkAt = make([]*Endpoint, len(c.Upstreams))
+		c.checkAt, c.checkRanks = make([]*Endpoint, len(c.Upstreams)), make([]uint8, len(c.Upstreams))
 		for _, l := range r.listenersOfLocked(c.Config) {
 			c.addView(l, r)
 		}

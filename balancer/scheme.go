@@ -77,5 +77,13 @@ func (c *ClusterConfig) WhyNoPort(m *Member, l Listener) (reason, cure string) {
 	return "it has no https port, but other members of its cluster have one", "https, or member_scheme: http"
 }
 
-// isMainPort reports whether a port is not only a mapped one.
-func (m *Member) isMainPort(port uint16) bool { return port == m.HTTP || port == m.HTTPS }
+// checkRank says how well a port of a member suits its health checks: best is one that gets the cluster's requests, and is not only mapped.
+func checkRank(getsRequests bool, m *Member, port uint16) (rank uint8) {
+	if rank = 1; getsRequests {
+		rank += 2
+	}
+	if port == m.HTTP || port == m.HTTPS {
+		rank++
+	}
+	return rank
+}

@@ -1,6 +1,9 @@
 package balancer
 
-import "testing"
+import (
+	"slices"
+	"testing"
+)
 
 // TestChecksGoToMainPort: also if the first listener leads to a mapped one, unless the service may not use the other.
 func TestChecksGoToMainPort(t *testing.T) {
@@ -10,7 +13,9 @@ func TestChecksGoToMainPort(t *testing.T) {
 		cfg.Clusters[i].Health = standard()
 		cfg.Clusters[i].Health.Type = CheckTCP
 	}
-	for want, listeners := range map[uint16][]string{9001: nil, 9002: {"admin"}} {
+	for n := range 6 {
+		listeners, want := [][]string{nil, {"http"}, {"admin"}}[n%3], []uint16{9001, 9001, 9002}[n%3]
+		slices.Reverse(cfg.Listeners)
 		for i := range cfg.Clusters {
 			cfg.Clusters[i].Listeners = listeners
 		}

@@ -42,6 +42,9 @@ that would end; "jetway apply --dry-run" finds these two. It does not see the
 own hosts in a database or service. Nor does it see those of inactive tenants.
 It ignores members from gossip, moves, secrets and rules with sub_domain.
 
+The output of --print can get a warning for a default that it spells out, and
+takes keys of pages from the defaults again that an "off" in between has removed.
+
 Exit codes: 0 the file is valid, 1 it is not, or more tenants would move than
 --max-moved-tenants allows, 2 the command line is wrong. Without --print and
 -o json, output that cannot be written does not change the code.`,

@@ -145,7 +145,8 @@ peers, name their addresses with --peer. Without any address, keepalived uses
 multicast.
 
 If you do not use "jetway guard", use --script. Then keepalived runs "jetway
-health" itself. A failover takes up to 1.5 seconds longer.
+health" itself. A failover takes up to 1.5 seconds longer, and another Jetway on
+the same host that hangs makes this one count as failed.
 
 A cold host loses 50 points of priority, but none with --script. So keep the
 priorities of all hosts within 49.`,

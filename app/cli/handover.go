@@ -33,7 +33,8 @@ CAP_NET_ADMIN. Without it, Jetway fills the accept queues of its listening
 sockets. This works nearly as well.
 
 If keepalived has stopped at the peer, clients wait about 6 seconds, and the
-command fails. Only the status of that peer warns of it. Without
+command fails. Only the status of that peer warns of it, and not if keepalived
+was killed or Jetway has restarted since. Without
 standby.virtual_address, the command cannot tell whether an address has moved.
 
 Three seconds later, this load balancer can hold the address again. It takes the

@@ -88,7 +88,8 @@ func tenantsTop() *cobra.Command {
 		Long: `Shows the tenants with the most requests since the start, and the state of the
 tenant directory. With peers, INSTALLATION is the total of all load balancers.
 Each of them reports only its 100 busiest tenants. WAIT has the requests that wait
-because the members are busy. OVER LIMIT lacks the refusals of fair sharing.
+because the members are busy. OVER LIMIT lacks the refusals of fair sharing, and
+both counts lack those of quotas.
 
 With --by, it shows the figures of the last hour on all load balancers, of any
 tenant: errors are responses with 5xx, latency is the 99th percentile, and time
@@ -137,7 +138,8 @@ the tenant as it does for a request.
 
 No note says that figures are missing if a peer has another ID for the name, or has
 been away since the start. The amounts of a quota are all shown as the tenant's
-own, even if some are those of its plan.`,
+own, even if some are those of its plan. The times of paths have only the
+handshake of a WebSocket.`,
 		Example: "  jetway tenants show acme.com",
 		Args:    requireTenantName,
 	}, func(args []string) string { return tenantPath(args[0]) }, func(c *cobra.Command, v *admin.TenantView) error {

@@ -36,7 +36,8 @@ it is refused. Scripts should give --id: by the name alone, Jetway deletes the
 tenant that it has last seen with it, even if that one is only renamed. One
 that a deletion has spared always needs --id. A name that Jetway does not know
 gives only a note. While a peer still has the tenant in its file, it refuses the
-requests, but "jetway tenants list" can show it as active.`,
+requests, but "jetway tenants list" can show it as active. To end its WebSockets,
+pause it before you delete it.`,
 		Example: "  jetway tenants remove acme.com\n  jetway tenants remove acme.com --id 42"}
 	var id idFlag
 	c.Flags().Var(&id, "id", "delete only the tenant with this `ID`, also if an editor has removed its line")

@@ -55,7 +55,7 @@ func (d *decoder) checkConditions(r *filter.Rule, usualPath *pattern.Pattern) {
 		case name == "host" && strings.HasSuffix(value, ".") && r.IgnoresCase():
 			warn("clients can leave out the last dot of Host", "the name without it")
 		case name == "host" && strings.LastIndexByte(value, ':') > strings.LastIndexByte(value, ']'):
-			warn("clients choose the port in Host", "the name without a port")
+			warn("clients choose the port in Host", "the name without a port, and an IPv6 address in brackets")
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.Query)) {

@@ -104,7 +104,7 @@ type Config struct {
 	ACME *certificate.Config `key:"loadbalancer.acme"`
 	// DNS servers for the [hosts of tenants](hosts.md) and the records of `acme`; empty: those of the system
 	Resolvers []string `key:"loadbalancer.resolvers" is:"IP:port"`
-	// records of what each tenant has used, in state_dir, see [usage](usage.md)
+	// records of what each tenant has used, in state_dir, see [usage](usage.md). If a start cannot read them, later bills silently lack that run, and can warn of a restore. The time of a WebSocket counts when it ends
 	Usage usage.Config `key:"loadbalancer.usage"`
 	// services that get events about tenants, see [webhooks](webhooks.md); a single one needs no list. After the restore of a folder, events can be minutes late
 	Webhooks []webhook.Config `key:"loadbalancer.webhooks" single:"true"`

@@ -26,7 +26,7 @@ type Config struct {
 	// how long Jetway asks clients to reconnect before `jetway handover` moves the virtual address
 	HandoverDrain time.Duration `key:"handover_drain,restart" default:"5s"`
 	// file in which `jetway guard` reports the state to keepalived; empty: /run/jetway-NAME.track.
-	// Only root can write that. Restart the guard if the file is removed
+	// Only root can write that. Restart the guard if the file is removed. Its folder must exist before keepalived starts; restart that too if the folder is made anew
 	TrackFile string `key:"track_file,restart" is:"file"`
 	// the address that moves between the peers; Jetway can listen on it before this host has it
 	VirtualAddress netip.Prefix `key:"virtual_address,optional,restart" is:"IP/length"`

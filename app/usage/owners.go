@@ -102,7 +102,9 @@ func (f *folder) prepareOwners(in *file) {
 	path := f.pathOf(in.stem, in.suffix)
 	journal, err := os.Stat(path)
 	if err != nil {
-		os.Remove(path + ownersSuffix) // that release leaves it behind
+		if os.IsNotExist(err) {
+			os.Remove(path + ownersSuffix) // that release leaves it behind
+		}
 	} else if owners, err := os.Stat(path + ownersSuffix); err != nil || owners.ModTime().Before(journal.ModTime()) {
 		f.compact(in, journal.Size())
 	}

@@ -285,6 +285,17 @@ func TestKeysAreSavedBeforeTheyAreConfirmed(t *testing.T) {
 	}
 }
 
+// TestUnreadableStoredKeys: key_file can have a key that they have removed. A link to itself cannot be read even by root.
+func TestUnreadableStoredKeys(t *testing.T) {
+	for _, name := range []string{storedKeysFile, removedKeysFile} {
+		dir := t.TempDir()
+		os.Symlink(name, filepath.Join(dir, name))
+		if _, err := newKeyring(writeKey(t, NewSharedKey(), 0o600), dir, zerolog.Nop()); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 // TestRemovedKeyWithoutNewFile: on a full disk, the copy cannot be replaced. Here the path is too long for a temporary file.
 func TestRemovedKeyWithoutNewFile(t *testing.T) {
 	k, _ := newKeyring(writeKey(t, NewSharedKey(), 0o600), "", zerolog.Nop())

@@ -2,13 +2,16 @@ package gossip
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"jetway/internal/files"
@@ -59,8 +62,11 @@ func newKeyring(file, stateDir string, log zerolog.Logger) (*keyring, error) {
 	k := &keyring{keyFile: file, log: log, keyFileHash: hashKeys(keys)}
 	if stateDir != "" {
 		k.storedPath = filepath.Join(stateDir, storedKeysFile)
-		k.readRemoved()
+		unread := k.readRemoved()
 		text, _, err := announce.ReadFile(k.storedPath, keyFileSizeMax)
+		if unread = cmp.Or(ifUnreadable(k.storedPath, err), ifUnreadable(k.removedPath(), unread)); unread != nil {
+			return nil, fmt.Errorf("cannot read the stored gossip keys, and key_file can have a removed one: %w", unread)
+		}
 		newer, bad := [][]byte(nil), err
 		if err == nil {
 			newer, bad = parseStoredKeys(text, k.keyFileHash)
@@ -80,6 +86,17 @@ func newKeyring(file, stateDir string, log zerolog.Logger) (*keyring, error) {
 		return nil, fmt.Errorf("cannot use gossip key %q: %w", file, err)
 	}
 	return k, nil
+}
+
+// ifUnreadable returns the error of reading a file if the file is there and can be intact.
+func ifUnreadable(path string, err error) error {
+	if _, isOfSystem := errors.AsType[syscall.Errno](err); !isOfSystem || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if info, hidden := os.Lstat(path); hidden == nil && !info.IsDir() || errors.Is(hidden, syscall.EIO) {
+		return err
+	}
+	return nil // this user has no such folder for state
 }
 
 // reload applies key_file if its content has changed: its first key encrypts

@@ -19,9 +19,10 @@ func (k *keyring) removedPath() string {
 	return filepath.Join(filepath.Dir(k.storedPath), removedKeysFile)
 }
 
-func (k *keyring) readRemoved() {
-	text, _, _ := announce.ReadFile(k.removedPath(), keyFileSizeMax) // without it, the key file counts as it is
+func (k *keyring) readRemoved() error {
+	text, _, err := announce.ReadFile(k.removedPath(), keyFileSizeMax) // without it, the key file counts as it is
 	k.removed, k.savedRemoved = strings.Fields(string(text)), string(text)
+	return err
 }
 
 // rememberRemoved notes the keys of the key file that the pool has lost. One that is installed again counts again. After an error,

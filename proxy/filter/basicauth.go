@@ -16,7 +16,7 @@ import (
 // BasicAuth asks for a user and a password (RFC 7617).
 type BasicAuth struct {
 	// users and the hashes of their passwords, as `htpasswd -B` writes them. A request that waits 5 s for the checks of others gets 503, so keep the cost at 12 or less.
-	// A comment is one line that begins with `#`, `;`, `//`, `/*`, `--` or `REM`. Blanks and a byte order mark before a name are dropped, and a CR in one with an unusable hash ends its line, so check names that users choose. A login needs Base64 with its padding
+	// A comment is one line that begins with `#`, `;`, `//`, `/*`, `--` or `REM`. Blanks and a byte order mark before a name are dropped, and a CR in one with an unusable hash ends its line, so check names that users choose. One that members would read as a name in `users` is dropped without a warning. A login needs Base64 with its padding
 	File string `key:"file,optional" is:"file" check:"passwords"`
 	// lines of such a file, in place of `file` or beside it
 	Users []string `key:"users,optional" is:"secret"`

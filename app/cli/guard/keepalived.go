@@ -159,6 +159,7 @@ vrrp_instance jetway {
     virtual_router_id {{.VirtualRouterID}}
     priority {{.Priority}}
     advert_int 0.1
+    promote_secondaries              # giving up the address never removes that of the host
 {{- if .Peers}}
     unicast_src_ip {{.OwnAddress}}
     unicast_peer {
