@@ -102,7 +102,7 @@ func (f *folder) prepareOwners(in *file) {
 	path := f.pathOf(in.stem, in.suffix)
 	journal, err := os.Stat(path)
 	if err != nil {
-		if os.IsNotExist(err) {
+		if isGone(path) {
 			os.Remove(path + ownersSuffix) // that release leaves it behind
 		}
 	} else if owners, err := os.Stat(path + ownersSuffix); err != nil || owners.ModTime().Before(journal.ModTime()) {
@@ -155,8 +155,14 @@ func (f *folder) removeLeftOwners() {
 	entries, _ := os.ReadDir(f.path) // then they only stay
 	for _, e := range entries {
 		journal, is := strings.CutSuffix(e.Name(), ownersSuffix)
-		if is && !exists(f.pathOf(journal, "")) {
+		if is && isGone(f.pathOf(journal, "")) {
 			os.Remove(f.pathOf(journal, ownersSuffix))
 		}
 	}
+}
+
+// isGone is not the opposite of exists: after any other error, the file can be there.
+func isGone(path string) bool {
+	_, err := os.Stat(path)
+	return os.IsNotExist(err)
 }
