@@ -16,6 +16,7 @@ type SplitRule struct {
 	MatchesAll bool
 	Split      Split
 	ByRequest  bool
+	Unsplit    string // the conditions of a rule that leaves tenants at their places; empty: there is none
 }
 
 // splitRules returns the rules of the host that have a domain or a split. All its clusters have the same.
@@ -80,6 +81,8 @@ func (t *Table) checkSplits(h *Host, f *tenant.Found, from string, next *Cluster
 		}
 		rule := fmt.Sprintf("the rule of %s for %s", h.Pattern, s.Conditions)
 		switch {
+		case isInFrom && s.Unsplit != "" && now.By != ByMove && now.domain() != from:
+			return nil, fmt.Errorf("the rule of %s for %s has no split, and sends the tenant to %s, so it is not certain that its data is in %s; change the rule first", h.Pattern, s.Unsplit, now.domain(), from)
 		case isInFrom && slices.Equal(after, []string{to}):
 		case !s.MatchesAll && slices.Equal(before, after) && !slices.ContainsFunc(before, hasHost):
 			notes = append(notes, fmt.Sprintf("%s: stays in %s", rule, strings.Join(before, " or ")))

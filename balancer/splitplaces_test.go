@@ -133,3 +133,20 @@ func TestFollowerKeepsPlace(t *testing.T) {
 	f("1-2", "*", 1)
 	f("*", "1-2", 0)
 }
+
+// TestCutoverBesideRuleWithoutSplit: that rule has sent a part of the tenant's data to its place.
+func TestCutoverBesideRuleWithoutSplit(t *testing.T) {
+	for rule, isRefused := range map[[2]string]bool{{"two", "/upload"}: true, {"two", ""}: false, {"one", "/upload"}: false} {
+		cfg := example(t)
+		cfg.Clusters = []ClusterConfig{cluster(t, "app", "one", "worker", "*", "app.test"), cluster(t, "app", "two", "worker", "1", "app.test"), cluster(t, "app", "cell", "worker", "2", "app.test")}
+		for i := range cfg.Clusters {
+			cfg.Clusters[i].SplitRules = []SplitRule{{MatchesAll: true, Split: Split{{"one", 0}, {"two", 0}}, Unsplit: rule[1]}}
+			cfg.Clusters[i].SplitRules[0].Split[slices.Index([]string{"one", "two"}, rule[0])].Weight = 1
+		}
+		table := newRouter(t, cfg, member("one", "a", 8001), member("two", "b", 8002), member("cell", "c", 8003)).Table()
+		found := table.Tenants().Peek("t7")
+		if plan := table.PlanCutover(&found, "cell", ""); (plan.Error != "") != isRefused {
+			t.Errorf("%v: %+v", rule, plan)
+		}
+	}
+}

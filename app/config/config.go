@@ -13,6 +13,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -289,7 +290,7 @@ func defaultStateDir(env func(string) (string, bool), name string) string {
 func (c *Config) DisableStateDir() {
 	c.StateDir, c.Autoscale.StateDir = "", ""
 	if c.Gossip != nil {
-		c.Gossip.StateDir = ""
+		c.Gossip.StateDir, c.Gossip.KeysFrom = "", cmp.Or(c.Gossip.StateDir, c.Gossip.KeysFrom)
 	}
 }
 

@@ -79,7 +79,7 @@ func deleteHost(c *Call, in *aHost) (*TenantResult, error) {
 	if v.IsUnchanged = !had; had {
 		c.Audit().Str("tenant", t.Name).Int64("tenant_id", int64(t.ID)).Str("host", in.Host).Msg("operator took a host from a tenant")
 	} else {
-		c.Note(fmt.Sprintf("nothing has changed, because the tenant has no host %s", text.Quote(in.Host)))
+		c.Note(fmt.Sprintf("nothing has changed, because the tenant has no host %s; the removal also counts for load balancers that are away", text.Quote(in.Host)))
 	}
 	return v, nil
 }

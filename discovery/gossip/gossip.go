@@ -69,6 +69,7 @@ type Config struct {
 	// the members failed
 	FailedGrace time.Duration       `key:"failed_grace" default:"60s" min:"1ms"`
 	StateDir    string              // keeps node addresses and rotated keys across restarts; empty: nothing is kept
+	KeysFrom    string              // in place of StateDir, one that can only be read; its rotated keys still count
 	DNS         discovery.DNSConfig // for host names in Join
 	// SignatureKeyFiles has the files with the public keys of the clusters that
 	// require signed members.

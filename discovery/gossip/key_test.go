@@ -296,6 +296,20 @@ func TestUnreadableStoredKeys(t *testing.T) {
 	}
 }
 
+func TestRotatedKeysInReadOnlyFolder(t *testing.T) {
+	t.Parallel()
+	file, dir := writeKey(t, NewSharedKey(), 0o600), t.TempDir()
+	k, _ := newKeyring(file, dir, zerolog.Nop())
+	rotated, _ := ParseKeys([]byte(NewSharedKey()))
+	if err := errors.Join(k.use(rotated), k.save()); err != nil {
+		t.Fatal(err)
+	}
+	next := startGossip(t, "lb", Config{KeyFile: file, KeysFrom: dir}).serf.keys
+	if keys := next.ring.GetKeys(); len(keys) != 1 || !hasKey(keys, rotated[0]) || next.storedPath != "" {
+		t.Errorf("%d keys, stored in %q", len(keys), next.storedPath)
+	}
+}
+
 // TestRemovedKeyWithoutNewFile: on a full disk, the copy cannot be replaced. Here the path is too long for a temporary file.
 func TestRemovedKeyWithoutNewFile(t *testing.T) {
 	k, _ := newKeyring(writeKey(t, NewSharedKey(), 0o600), "", zerolog.Nop())

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -64,7 +65,9 @@ func validateGossipConfig(cfg Config, node string, log zerolog.Logger) (gossipSe
 		}
 		return s, nil
 	}
-	s.keys, err = newKeyring(cfg.KeyFile, cfg.StateDir, log)
+	if s.keys, err = newKeyring(cfg.KeyFile, cmp.Or(cfg.StateDir, cfg.KeysFrom), log); err == nil && cfg.StateDir == "" {
+		s.keys.storedPath = ""
+	}
 	return s, err
 }
 

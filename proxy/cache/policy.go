@@ -28,7 +28,7 @@ type Options struct {
 	MaxBody int64 `key:"max_body" is:"size" default:"8MiB"`
 	// how long a request waits for the response to an equal one, before it goes to a member itself; only 0.5 s for a range, or a body without a length; other cookies make no difference, so give long polls `cache: false`
 	Wait time.Duration `key:"wait" default:"10s"`
-	// request headers that change no response, see [the key](cache.md#what-is-kept-apart)
+	// request headers that change no response, see [the key](cache.md#what-is-kept-apart). Keep those of signatures, such as `X-Amz-Date`, out of it: a renewal replaces the signed `If-None-Match`
 	IgnoreHeaders []string `key:"ignore_headers,optional" is:"header field"`
 	// true: below `public_paths`, `private` in the member's Cache-Control does not count, as old versions of Gitea need it
 	IgnorePrivate bool `key:"ignore_private"`

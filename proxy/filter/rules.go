@@ -86,9 +86,15 @@ func (m *Match) Compare(other *Match) int {
 
 // Splits returns the rules that have a domain or a split.
 func (list Rules) Splits() (splits []balancer.SplitRule) {
+	unsplit := ""
+	for _, r := range list {
+		if unsplit == "" && r.Route.Portions() == nil && r.Filters.Respond == nil && r.Filters.Redirect == nil {
+			unsplit = r.Match.String()
+		}
+	}
 	for _, r := range list {
 		if split := r.Route.Portions(); split != nil {
-			splits = append(splits, balancer.SplitRule{Conditions: r.Match.String(), MatchesAll: r.Match.Compare(&Match{}) == 0 && r.Match.Also == "", Split: split, ByRequest: r.Route.SplitByRequest})
+			splits = append(splits, balancer.SplitRule{Conditions: r.Match.String(), MatchesAll: r.Match.Compare(&Match{}) == 0 && r.Match.Also == "", Split: split, ByRequest: r.Route.SplitByRequest, Unsplit: unsplit})
 		}
 	}
 	return splits
