@@ -24,7 +24,7 @@ type Affinity struct {
 	// leaves
 	DrainTimeout time.Duration `key:"drain"`
 	// keys for cookies, one per line, see `jetway keygen cookie`: the current key, then at most one previous key; use
-	// the same file on all load balancers; empty: one derived from the key of the peers or sites, or else saved in state_dir. Sessions end when you first set it. `jetway peers` tells the newer configuration by the time of its own file, not of this one
+	// the same file on all load balancers; empty: one derived from the key of the peers or sites, or else saved in state_dir. Sessions end when you first set it, or if the saved key is damaged, which only the log says. `jetway peers` tells the newer configuration by the time of its own file, not of this one
 	KeyFile string `key:"key_file" is:"file" check:"cookie keys"`
 	// the application's session cookies; modes learn and route
 	Cookies []string `key:"cookies" is:"cookie name" default:"JSESSIONID, PHPSESSID"`

@@ -14,7 +14,7 @@ type Rule struct {
 	ID    string     // from its conditions, so it is the same after a reload and on peers
 	// the domain of this service that gets the request, for all tenants
 	Domain string `key:"domain,optional" is:"name" missing:"that of the tenant"`
-	// `DOMAIN: weight`; divides the requests between these domains, see [splits](routing.md#splits). A request that waits while its domain is removed can still reach one of its members. Sessions that a weight of 0 has moved can return when it rises again. `check --against` does not count the tenants that a changed split moves. A move or release judges by the tenant's place without the split: it keeps no sessions in another domain of that, and can report tenants that the split does not let go
+	// `DOMAIN: weight`; divides the requests between these domains, see [splits](routing.md#splits). A request that waits while its domain is removed can still reach one of its members. Sessions that a weight of 0 has moved can return when it rises again. `check --against` does not count the tenants that a changed split moves. A move or release judges by the tenant's place without the split: it keeps no sessions in another domain of that, and can report tenants that the split does not let go. A cutover is refused beside any rule without the split, even one for another plan, and can blame a rule for the doubt that a move has caused
 	Split Split `key:"split,optional" is:"split"`
 	// tenant: all requests of a tenant go to the same domain of the split; request: its sessions are divided, too
 	SplitByRequest bool `key:"split_by" words:"tenant,request"`

@@ -82,7 +82,7 @@ func (t *Table) checkSplits(h *Host, f *tenant.Found, from string, next *Cluster
 		rule := fmt.Sprintf("the rule of %s for %s", h.Pattern, s.Conditions)
 		switch {
 		case isInFrom && s.Unsplit != "" && now.By != ByMove && now.domain() != from:
-			return nil, fmt.Errorf("the rule of %s for %s has no split, and sends the tenant to %s, so it is not certain that its data is in %s; change the rule first", h.Pattern, s.Unsplit, now.domain(), from)
+			return nil, fmt.Errorf("the rule of %s for %s has no split, and can send the tenant to %s, so it is not certain that its data is in %s; change the rule first", h.Pattern, s.Unsplit, now.domain(), from)
 		case isInFrom && slices.Equal(after, []string{to}):
 		case !s.MatchesAll && slices.Equal(before, after) && !slices.ContainsFunc(before, hasHost):
 			notes = append(notes, fmt.Sprintf("%s: stays in %s", rule, strings.Join(before, " or ")))

@@ -31,6 +31,9 @@ and with the highest 1,000 IDs, and accepts any that the name has there.
 For tenants without IDs, write the header "name" first. In a tenants file they
 stay without one, and members get none. They lose their sessions when the store
 gives them an ID, and their earlier usage gets that only after their next request.
+That of a name which was deleted before never does, and a rename before that
+request leaves it without a plan. Import while the configuration still names the
+file: afterwards, one key without its tenant keeps all keys out.
 
 The store also takes the columns that "jetway tenants export" writes, and the keys
 of api-keys.csv in the same folder, unless that belongs to other tenants.

@@ -157,7 +157,7 @@ func countKeptKeys(keys []tenant.Key, tenants *tenant.CSVFile) (kept int, err er
 func tenantsKeyAdd() *cobra.Command {
 	var file, name string
 	c := &cobra.Command{Use: "add TENANT", Short: "Make a key for a tenant", Args: requireTenantName,
-		Long:    "Makes a key and prints it. Nobody can show it again. A tenant can have several.\nWith a database or service, the name is not checked, and the key counts for whoever\ngets it. \"key list\" shows the keys of a deleted tenant until you remove them.\nRename a tenant in both files: a restart can give keys that Jetway has not yet\nloaded and saved to the next one with its name.",
+		Long:    "Makes a key and prints it. Nobody can show it again. A tenant can have several.\nWith a database or service, the name is not checked, and the key counts for whoever\ngets it. \"key list\" shows the keys of a deleted tenant until you remove them.\nRename a tenant in both files: a restart can give keys that Jetway has not yet\nloaded and saved to the next one with its name. A key in a file works after about\n2 seconds. One that an editor has removed still needs \"key revoke\" before a\nchange to the store.",
 		Example: "  jetway tenants key add acme.com --name billing"}
 	configFlag(c, &file)
 	c.Flags().StringVar(&name, "name", "", "`text` that says what the key is for")

@@ -56,7 +56,7 @@ func (d *decoder) checkGossip(c *Config, claims *listenAddresses) {
 // and the tag one says what an element is. To add a kind, add a field. Gossip and
 // static members are not here, because other sections depend on them.
 type sources struct {
-	// commands that return members, see [commands](membership.md#commands); they get the keys of AWS if `aws` does not use these. A member that gets another `id`,
+	// commands that return members, see [commands](membership.md#commands); they get the keys of AWS if `aws` does not use these. An error shows only the first line of standard error. A member that gets another `id`,
 	// or its first one, is another member, without the drain. After a restart, the time of a saved list is only its hour
 	Exec []*source.Exec `key:"exec" one:"command"`
 	// DNS names that list members, for example of Consul, Kubernetes or Docker, see [members](membership.md#dns-records). A member is called as the

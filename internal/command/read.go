@@ -45,9 +45,11 @@ func (s *Settings) Read(ctx context.Context, p Program) ([]byte, error) {
 	}
 	c.WaitDelay = killWait // for child processes that keep the output open
 	err := s.Run(c)
+	if err != nil && c.Process != nil {
+		KillGroup(c) // an error means that none is left
+	}
 	switch {
 	case errors.Is(err, exec.ErrWaitDelay):
-		KillGroup(c) // an error means that none is left
 		return nil, fmt.Errorf("cannot run %q: a process that it started in the background keeps its output open", name)
 	case tooLong.Load():
 		return nil, fmt.Errorf("cannot use output of %q: it is longer than %d MiB", name, outputSizeMax>>20)

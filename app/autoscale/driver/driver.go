@@ -165,7 +165,9 @@ type ExecConfig struct {
 	// program and arguments that list the running members; empty: there is no such command. A new leader gives no order until this has worked.
 	// Without it, Jetway can start members twice when a peer returns with an open order. After a crash of all peers it can overlook, or stop, those that joined seconds before
 	List []string `key:"list"`
-	// for one command; Jetway then kills it, with its children that do not use `setsid`. When Jetway stops or upgrades, it kills `start` after 3 s, and leaves its children running
+	// for one command; Jetway then kills it, with its children that do not use `setsid`. When Jetway stops or upgrades, it kills `start` after 3 s, and leaves its children running.
+	// More than 10m counts as 10m. Use `exec` in a wrapper, because its 137 for a killed child counts as nothing started. `[python3, start.py]` runs in the working folder of Jetway.
+	// Other output before the JSON drops its IDs; that of `list` holds all starts, and is logged only at the level info. Errors show only the last line of the first 64 KiB of standard error
 	Timeout   time.Duration    `key:"timeout" default:"30s" min:"1ms"`
 	Settings  command.Settings `key:",inline"`
 	ConfigDir string           // see workingDir
