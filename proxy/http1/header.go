@@ -331,7 +331,7 @@ func (h *Header) readTransferEncoding() Error {
 func classifyRequestHeader(name []byte, rules *Rules) (k kind, drop bool) {
 	k = kindOf(name)
 	misspelled := k != kindOther && hasOddCharacter(name)
-	if k == kindOther {
+	if k == kindOther || k == kindForwardedOther {
 		if sameVariable(name, rules.ProofHeader) {
 			return kindAlwaysDropped, true
 		}

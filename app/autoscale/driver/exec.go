@@ -99,7 +99,7 @@ func (d *execDriver) run(ctx context.Context, argv []string, o Order) ([]byte, e
 	}
 	e.Str("domain", o.Domain).Str("sub_domain", o.SubDomain).Str("order", o.ID).Str("action", string(o.Action)).Str("command", argv[0]).
 		Dur("took", time.Since(begun)).Str("stdout", tail(stdout.Kept)).Str("stderr", tail(stderr.Kept)).Msg("command of the scaling driver ended")
-	if err != nil && cmd.Process == nil && o.IsRepeat { // that says nothing about the earlier call
+	if err != nil && cmd.Process == nil && o.IsRepeat && o.Action == ActionStart { // that says nothing about the earlier call
 		return nil, fmt.Errorf("command %q: %s: %w", argv[0], err, ErrUnconfirmed)
 	}
 	return stdout.Kept, d.orderError(ctx, argv[0], err, stderr.Kept)

@@ -10,10 +10,10 @@ import (
 // TestRepeatThatCannotRun: the first call can have started a machine, so its order must stay open.
 func TestRepeatThatCannotRun(t *testing.T) {
 	d := &execDriver{cfg: ExecConfig{Timeout: time.Minute}}
-	for _, isRepeat := range []bool{false, true} {
-		_, err := d.run(t.Context(), []string{filepath.Join(t.TempDir(), "missing")}, Order{Action: ActionStart, IsRepeat: isRepeat})
-		if err == nil || errors.Is(err, ErrUnconfirmed) != isRepeat {
-			t.Errorf("repeat: %t: %v", isRepeat, err)
+	for i, o := range []Order{{Action: ActionStart, IsRepeat: true}, {Action: ActionStart}, {Action: ActionStop, IsRepeat: true}} {
+		_, err := d.run(t.Context(), []string{filepath.Join(t.TempDir(), "missing")}, o)
+		if err == nil || errors.Is(err, ErrUnconfirmed) != (i == 0) {
+			t.Errorf("%s, repeat: %t: %v", o.Action, o.IsRepeat, err)
 		}
 	}
 }
