@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -194,7 +195,13 @@ func (j *Jetway) Operator() *http.Client {
 			for j.Socket() == "" && ctx.Err() == nil && j.serving.Load() != 0 && Running(int(j.serving.Load())) { // the listeners open before it
 				time.Sleep(5 * time.Millisecond)
 			}
-			return new(net.Dialer).DialContext(ctx, "unix", j.Socket())
+			for tries := 0; ; tries++ { // the file is there before the socket listens
+				c, err := new(net.Dialer).DialContext(ctx, "unix", j.Socket())
+				if !errors.Is(err, syscall.ECONNREFUSED) || tries == 1000 || j.serving.Load() == 0 || !Running(int(j.serving.Load())) {
+					return c, err
+				}
+				time.Sleep(5 * time.Millisecond)
+			}
 		}}}
 }
 
