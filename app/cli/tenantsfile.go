@@ -23,6 +23,7 @@ import (
 	"jetway/internal/compat"
 	"jetway/internal/files"
 	"jetway/internal/text"
+	"jetway/internal/value"
 	"jetway/tenant"
 )
 
@@ -165,7 +166,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		var written time.Time
 		var reusesName bool
 		err = editTenantsFile(t, func(f *tenant.CSVFile) error {
-			ended, err := endKeysWithTenants(c.ErrOrStderr(), t, f, c.Name() == "import", func() (err error) {
+			return endKeysWithTenants(c.ErrOrStderr(), t, f, c.Name() == "import", func() (err error) {
 				result, err = edit(f, t, args)
 				edited.Tenants, edited.Removed = f.Changed()
 				reusesName = c.Name() == "add" && f.HasRemovedRow(args[0])
@@ -173,11 +174,11 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 					err = requireWholeFile(c, file)
 				}
 				return err
+			}, func(hashes []string) {
+				if c.Name() == "remove" { // Jetway may not run, and then cannot find them at its start
+					noteEdit(c, t.Directory.TenantsFile, args, order.Edit{Tenants: edited.Tenants, Removed: edited.Removed, Ended: hashes, IsBegun: true})
+				}
 			})
-			if c.Name() == "remove" { // Jetway may not run, and then cannot find them at its start
-				edited.Ended = ended
-			}
-			return err
 		}, func() {
 			written = time.Now()
 			noteEdit(c, t.Directory.TenantsFile, args, edited)
@@ -191,7 +192,11 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		if err == nil {
 			fmt.Fprint(c.OutOrStdout(), result)
 			if plan, _ := c.Flags().GetString("plan"); plan != "" && !tenant.HasPlan(t.Plans, plan) {
-				fmt.Fprintf(c.ErrOrStderr(), "%s: no plan is called %s, so the tenant gets the limits of the service (warning)\n", file, text.Quote(plan))
+				var known []string
+				for _, p := range t.Plans {
+					known = append(known, p.Name)
+				}
+				fmt.Fprintf(c.ErrOrStderr(), "%s: no plan is called %s, so the tenant gets the limits of the service%s (warning)\n", file, text.Quote(plan), value.DidYouMean(plan, known))
 			}
 			domains, _ := c.Flags().GetString("domain")
 			if warnIfNoDomain(c, file, strings.Fields(domains)); c.Name() == "set" && len(edited.Tenants) == 0 {

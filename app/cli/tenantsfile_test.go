@@ -16,6 +16,7 @@ import (
 
 	"jetway/app/config"
 	"jetway/app/daemon"
+	"jetway/app/order"
 	"jetway/tenant"
 	"jetway/test/harness"
 )
@@ -424,4 +425,34 @@ func TestAddToEmptyFile(t *testing.T) {
 	if text, _ := os.ReadFile(tenants); code != 0 || !strings.HasPrefix(string(text), "name,id,active,plan,state\na,1") {
 		t.Errorf("exit code %d, %q", code, text)
 	}
+}
+
+// TestEndOfKeysIsNotedFirst: after an interruption, the repeat of the command would no longer find them.
+func TestEndOfKeysIsNotedFirst(t *testing.T) {
+	_, hash := tenant.NewKey()
+	for _, command := range []string{"remove acme", "key revoke " + hash.String()[:keyIDLength] + " --admin 127.0.0.1:1"} {
+		file := writeConf(t, goodConf+"tenants: {identify: [{api_key: {}}], directory: {file: tenants.csv}}\n")
+		tenants, keys := filepath.Join(filepath.Dir(file), "tenants.csv"), filepath.Join(filepath.Dir(file), config.DefaultKeysFile)
+		os.WriteFile(tenants, []byte("name,id\nacme,1\n"), 0o600)
+		os.WriteFile(keys, []byte("tenant,sha256\nacme,"+hash.String()+"\n"), 0o600)
+		var noted order.Edits
+		out := writerFunc(func(p []byte) { // the keys file has just been replaced
+			if bytes.Contains(p, []byte("is removed from")) {
+				ofTenants, _ := order.ReadEdits(tenants)
+				ofKeys, _ := order.ReadEdits(keys)
+				noted = ofTenants + ofKeys
+			}
+		})
+		execute(strings.Fields("tenants "+command+" -c "+file), out, out)
+		if list := noted.WithBegun(); len(list) != 1 || len(list[0].Ended) != 1 || list[0].Ended[0] != hash.String() {
+			t.Errorf("%s has noted %q", command, noted)
+		}
+	}
+}
+
+type writerFunc func(p []byte)
+
+func (f writerFunc) Write(p []byte) (int, error) {
+	f(p)
+	return len(p), nil
 }

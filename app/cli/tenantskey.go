@@ -97,9 +97,9 @@ func editKeysFile(path string, isLocked bool, edit func(*tenant.KeysFile) (chang
 }
 
 // endKeysWithTenants calls edit, and removes the keys of each name that it adds to the tenants or removes from them. So
-// no tenant gets the keys of an earlier one. The caller has locked both files, and writes the tenants file afterwards. It returns their hashes.
+// no tenant gets the keys of an earlier one. The caller has locked both files, and writes the tenants file afterwards. beforeEnd gets their hashes first.
 // isImport with a file that has never had a tenant keeps them, because it is the same directory in another form.
-func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, isImport bool, edit func() error) (hashes []string, _ error) {
+func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, isImport bool, edit func() error, beforeEnd func(hashes []string)) error {
 	path, existed := t.KeysFileOrDefault(), map[string]bool{}
 	isConversion, kept := isImport && tenants.IsNew(), 0
 	var ended []tenant.Key
@@ -120,23 +120,30 @@ func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile,
 				ended = nil // the caller reports it, and both files stay
 			}
 		}
-		return ended != nil, nil
+		if ended == nil {
+			return false, nil
+		}
+		hashes := make([]string, len(ended))
+		for i, k := range ended {
+			hashes[i] = k.Hash.String()
+		}
+		beforeEnd(hashes)
+		return true, nil
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if kept > 0 {
 		fmt.Fprintf(w, "%d keys in %s count for the imported tenants with their names; revoke those of other customers (warning)\n", kept, path)
 	}
 	for _, k := range ended {
 		whose := k.Tenant
-		hashes = append(hashes, k.Hash.String())
 		if !existed[k.Tenant] {
 			whose = "an earlier tenant " + whose
 		}
 		fmt.Fprintf(w, "key %.*s of %s is removed from %s\n", keyIDLength, k.Hash, whose, path)
 	}
-	return hashes, nil
+	return nil
 }
 
 // countKeptKeys counts the keys of the tenants in a new file. It refuses one for which Jetway has known only other IDs.
@@ -369,15 +376,19 @@ needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
 		if path == "" {
 			return err
 		}
+		var unnoted error
+		if err != nil { // Jetway reads both notes at its next start or reload, when it can have another keys file. A repeat would not find the key.
+			note := order.Edit{Command: c.CommandPath() + " " + hash.String()[:keyIDLength], Ended: []string{hash.String()}}
+			if first, second := order.NoteEdit(path, note), order.NoteEdit(cl.file, note); second != nil {
+				unnoted = first
+			}
+		}
 		if failed := editKeysFile(path, false, func(f *tenant.KeysFile) (bool, error) { f.Remove(hash); return true, nil }); failed != nil {
 			return errors.Join(err, failed)
 		}
 		fmt.Fprintf(c.OutOrStdout(), "key %.*s is removed from %s\n", keyIDLength, hash, path)
-		if err != nil { // Jetway reads both notes at its next start or reload, when it can have another keys file
-			note := order.Edit{Command: c.CommandPath() + " " + hash.String()[:keyIDLength], Ended: []string{hash.String()}}
-			if first, second := order.NoteEdit(path, note), order.NoteEdit(cl.file, note); first != nil && second != nil {
-				return fmt.Errorf("an older keys file would bring the key back; run \"jetway tenants key revoke %s\" while Jetway runs: %w", hash, errors.Join(err, first))
-			}
+		if unnoted != nil {
+			return fmt.Errorf("an older keys file would bring the key back; run \"jetway tenants key revoke %s\" while Jetway runs: %w", hash, errors.Join(err, unnoted))
 		}
 		if cfg, _ := config.Outline(cl.file); err != nil && cfg != nil && hasOthers(cfg) {
 			return fmt.Errorf("the other load balancers still accept the key; run \"jetway tenants key revoke %s\" on one of them, with all these digits, because the file no longer has the key: %w", hash, err)

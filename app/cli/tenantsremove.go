@@ -39,10 +39,8 @@ gives only a note. While a peer still has the tenant in its file, it refuses the
 requests, but "jetway tenants list" can show it as active. To end its WebSockets,
 pause it before you delete it.
 
-If this command or "jetway tenants key revoke" is interrupted while Jetway does
-not run, a repeat does not end the keys for good: an older keys file brings them
-back, also for a new tenant with the name. Revoke their hashes while Jetway runs.
-A killed command can leave a hidden file that ends in .tmp.`,
+Repeat the command if it is interrupted. It can leave a hidden file that ends in
+.tmp.`,
 		Example: "  jetway tenants remove acme.com\n  jetway tenants remove acme.com --id 42"}
 	var id idFlag
 	c.Flags().Var(&id, "id", "delete only the tenant with this `ID`, also if an editor has removed its line")

@@ -302,7 +302,7 @@ func (k *orderKeeper) removeCertificatesLocked(tenants *tenant.Resolver) {
 func (k *orderKeeper) endKeysMadeHere() {
 	u := k.lb.tenants.current()
 	removals, _ := order.ReadEdits(u.cfg.TenantsFile)
-	for _, e := range removals.List() {
+	for _, e := range removals.WithBegun() {
 		isBack := slices.ContainsFunc(e.Tenants, func(name string) bool { // from a backup, and not a new tenant with the old ID
 			who := k.whoHas(name)
 			return who.Since == 0 && slices.Contains(e.Removed, who.ID)

@@ -223,3 +223,16 @@ func TestWarningOfUnreadEdits(t *testing.T) {
 		os.Remove(edits)
 	}
 }
+
+// TestBegunRemovalEndsKeys only if the tenant is gone.
+func TestBegunRemovalEndsKeys(t *testing.T) {
+	dir := t.TempDir()
+	lb, _ := twoSites(t, dir, "name,id\nkept,1\n")
+	for name, id := range map[string]tenant.ID{"kept": 1, "gone": 2} {
+		_, hash := tenant.NewKey()
+		order.NoteEdit(filepath.Join(dir, "tenants.csv"), order.Edit{Tenants: []string{name}, Removed: []tenant.ID{id}, Ended: []string{hash.String()}, IsBegun: true})
+		if lb.orders.endKeysMadeHere(); lb.orders.IsRevoked()(hash) != (name == "gone") {
+			t.Errorf("the key of %s is revoked: %v", name, name != "gone")
+		}
+	}
+}

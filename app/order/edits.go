@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -27,6 +28,8 @@ type Edit struct {
 	// The tenant of Key, as the tenants file had it.
 	Owner string     `json:"owner,omitempty"`
 	Who   tenant.Who `json:"who,omitzero"`
+	// The command notes Ended before it changes a file, because the keys are unknown to its repeat. The change need not have followed.
+	IsBegun bool `json:"begun,omitempty"`
 }
 
 // EditsFile returns the file for the edits of a file. It has one line for each, and "jetway apply" empties it.
@@ -64,7 +67,12 @@ func ReadEdits(path string) (Edits, error) {
 }
 
 // List returns the edits, the oldest first.
-func (e Edits) List() (list []Edit) {
+func (e Edits) List() []Edit {
+	return slices.DeleteFunc(e.WithBegun(), func(edit Edit) bool { return edit.IsBegun })
+}
+
+// WithBegun is List with the edits that are only begun.
+func (e Edits) WithBegun() (list []Edit) {
 	for line := range strings.Lines(string(e)) {
 		var edit Edit
 		if json.Unmarshal([]byte(line), &edit) == nil {
