@@ -244,7 +244,12 @@ func (hs *http2Conns) serve(h *http2.Conn) {
 }
 
 // close closes the connections when their requests have ended. hs may be nil.
-func (hs *http2Conns) close() {
+func (hs *http2Conns) close() { hs.leave(func(*http2.Conn) bool { return true }) }
+
+// closeIdle begins to close the connections without requests. hs may be nil.
+func (hs *http2Conns) closeIdle() { hs.leave((*http2.Conn).Idle) }
+
+func (hs *http2Conns) leave(ends func(*http2.Conn) bool) {
 	if hs == nil {
 		return
 	}
@@ -252,7 +257,9 @@ func (hs *http2Conns) close() {
 	defer hs.mu.Unlock()
 	for i := range hs.groups {
 		for _, h := range hs.groups[i] {
-			h.Leave()
+			if ends(h.Conn) {
+				h.Leave()
+			}
 		}
 	}
 }

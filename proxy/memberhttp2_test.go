@@ -142,3 +142,30 @@ func TestUploadsDoNotShare(t *testing.T) {
 	f("a/b", 4)
 	f(grpcType, 1)
 }
+
+// TestIdleHTTP2ConnectionsMakeRoom: at the limit of all pools, they close as those of HTTP/1.1 do. A busy one stays.
+func TestIdleHTTP2ConnectionsMakeRoom(t *testing.T) {
+	member := httptest.NewUnstartedServer(http.NotFoundHandler())
+	member.Config.Protocols = new(http.Protocols)
+	member.Config.Protocols.SetUnencryptedHTTP2(true)
+	member.Start()
+	defer member.Close()
+	pools := NewPools(testLog())
+	pools.limit = 2
+	streamOfNewPool := func() *memberConn {
+		e := &balancer.Endpoint{Address: member.Listener.Addr().String()}
+		e.HTTP2 = true
+		p := pools.newPool(e, nil)
+		t.Cleanup(func() { p.Close() })
+		return mustGet(t, p)
+	}
+	busy := streamOfNewPool()
+	defer busy.discard()
+	for range 3 {
+		streamOfNewPool().discard()
+	}
+	io.WriteString(busy, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+	if line, err := bufio.NewReader(busy.Conn.Conn).ReadString('\n'); !strings.Contains(line, " 404") {
+		t.Errorf("the busy connection gives %q, %v", line, err)
+	}
+}

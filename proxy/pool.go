@@ -81,6 +81,7 @@ func (ps *ConnPools) reserve(ctx context.Context) bool {
 		}
 		for _, p := range ps.list() {
 			p.closeIdle()
+			p.http2.closeIdle()
 		}
 		if ps.tryReserve() {
 			return true
