@@ -185,3 +185,25 @@ func TestBatchSurvives(t *testing.T) {
 		}
 	})
 }
+
+// TestStopTriesOnceMore, unless the collector has asked for a pause.
+func TestStopTriesOnceMore(t *testing.T) {
+	for retryAfter, want := range map[string]int{"": 2, "60": 1} {
+		synctest.Test(t, func(t *testing.T) {
+			tracer, s := settingsOf(&Config{Endpoint: "http://c"}, "")
+			running, stop := context.WithTimeout(t.Context(), time.Millisecond)
+			defer stop()
+			tries := 0
+			s.client.Transport = collector(func(*http.Request) (*http.Response, error) {
+				tries++
+				w := httptest.NewRecorder()
+				w.Header().Set("Retry-After", retryAfter)
+				w.WriteHeader(http.StatusServiceUnavailable)
+				return w.Result(), nil
+			})
+			if tracer.export(running, t.Context(), s, make([]Span, 5)); tries != want || tracer.failed.Load() != 5 {
+				t.Errorf("Retry-After %q: %d tries, want %d; %d spans have failed", retryAfter, tries, want, tracer.failed.Load())
+			}
+		})
+	}
+}

@@ -157,10 +157,11 @@ func (t *Tracer) Run(ctx context.Context) error {
 	return nil
 }
 
-// export sends one batch within sending. It tries again only until running ends.
+// export sends one batch within sending. When running ends, it tries once more, unless the collector has asked for a pause.
 func (t *Tracer) export(running, sending context.Context, s *Settings, batch []Span) {
 	backoff := loop.Backoff{First: time.Second, Max: backoffMax}
 	for try := 1; ; try++ {
+		isLast := running.Err() != nil
 		r := t.send(sending, s, batch)
 		if r.err == nil {
 			t.countAccepted(s, r, uint64(len(batch)))
@@ -173,13 +174,15 @@ func (t *Tracer) export(running, sending context.Context, s *Settings, batch []S
 		if text := fmt.Sprintf("cannot send spans to %s: %v", s.url.Host, r.err); t.failure.Swap(&text) == nil {
 			t.log.Warn().Err(r.err).Str("collector", s.url.Host).Msg("cannot send spans; dropping them until the collector works again")
 		}
-		if r.again < 0 || try == triesMax || !t.pause(running, s, max(r.again, backoff.Next())) {
-			t.failed.Add(uint64(len(batch)))
-			if try == triesMax {
-				t.pause(running, s, r.again) // Retry-After counts for the next batch too
-			}
-			return
+		if r.again >= 0 && try < triesMax && !isLast &&
+			(t.pause(running, s, max(r.again, backoff.Next())) || r.again == 0 && s.hasCollectorOf(t.Settings())) {
+			continue
 		}
+		t.failed.Add(uint64(len(batch)))
+		if try == triesMax {
+			t.pause(running, s, r.again) // Retry-After counts for the next batch too
+		}
+		return
 	}
 }
 
