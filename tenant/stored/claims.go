@@ -137,8 +137,10 @@ func (d *Directory) winsLocked(c claim, id tenant.ID) bool {
 
 // standInLocked returns a free name for a tenant that has lost its own.
 func (d *Directory) standInLocked(wanted string, id tenant.ID, taken string) string {
+	const labelMax = 63 // of a host
+	room := min(tenant.MaxName, strings.LastIndexByte(wanted, '.')+1+labelMax)
 	for suffix := fmt.Sprint("--", id); ; suffix += "-0" {
-		name := wanted[:min(len(wanted), tenant.MaxName-len(suffix))] + suffix
+		name := wanted[:min(len(wanted), max(room-len(suffix), 1))] + suffix
 		if owner := d.owner(claim{markName, name}); name != taken && (owner == 0 || owner == id) {
 			return name
 		}

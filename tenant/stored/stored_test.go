@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -284,6 +285,15 @@ func TestOneNameAtBothSides(t *testing.T) {
 		name, id := ownerOfKey(d, "k2")
 		if c := d.Conflicts(); d.Named("acme").ID != first.ID || id != second.ID || name != fmt.Sprint("acme--", id) || len(c) != 1 || c[0].Tenant != name || c[0].Value != "acme" {
 			t.Errorf("acme is %d, the later key leads to %s, and the conflicts are %v", d.Named("acme").ID, name, c)
+		}
+	})
+}
+
+func TestStandInFitsIntoHost(t *testing.T) {
+	long := "a." + strings.Repeat("b", 60)
+	inPartition(t, signUp(long, 0, "x", "k1"), signUp(long, 0, "y", "k2"), func(d *Directory, _, _ *Tenant) {
+		if name, id := ownerOfKey(d, "k2"); len(name) != len("a.")+63 || !strings.HasSuffix(name, fmt.Sprint("b--", id)) {
+			t.Error(name)
 		}
 	})
 }
