@@ -64,3 +64,16 @@ func TestExplainLimitOfBody(t *testing.T) {
 		}
 	}
 }
+
+func TestExplainHidesVariablesInNewQuery(t *testing.T) {
+	t.Setenv("MAP_KEY", "s3cret-key")
+	t.Setenv("MAP_PATH", "/tiles/new")
+	file := writeConf(t, strings.Replace(goodConf, "services:", "services:\n  defaults: {url_rewrite: {replace_full_path: \"${MAP_PATH}?key=${MAP_KEY}\"}}", 1))
+	for _, format := range []string{"table", "json"} {
+		var out bytes.Buffer
+		execute([]string{"explain", "GET", "http://a.example.com/", "--offline", "-o", format, "-c", file}, &out, &out)
+		if got := out.String(); strings.Contains(got, "s3cret") || !strings.Contains(got, "/tiles/new?key=${MAP_KEY}") {
+			t.Error(got)
+		}
+	}
+}

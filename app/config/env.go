@@ -198,7 +198,7 @@ func (e *environment) add(key, value, raw string) {
 			continue
 		}
 		if e.inText[name] = true; !isCommonVariable(name) {
-			e.variables[name] = e.variables[name] || canHaveSecret(key)
+			e.variables[name] = e.variables[name] || canHaveSecret(key) || key == "replace_full_path" && isInQuery(name, raw)
 		}
 	}
 }
@@ -235,6 +235,12 @@ func (e *environment) addCredentials() {
 // canHaveSecret reports whether users put secrets into keys with this name.
 func canHaveSecret(key string) bool {
 	return isSecretKey(key) || slices.Contains([]string{"command", "start", "stop", "list", "environment", "url"}, key)
+}
+
+// isInQuery reports whether a variable stands behind the question mark of a path.
+func isInQuery(name, raw string) bool {
+	_, query, _ := strings.Cut(raw, "?")
+	return strings.Contains(query, "${"+name)
 }
 
 // secretSizeMin is the length of the shortest value that HideSecrets replaces.

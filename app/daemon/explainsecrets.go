@@ -22,6 +22,9 @@ func (lb *loadBalancer) hideCredentials(v *admin.Explanation) {
 			f.Notes[j] = lb.logging.withoutSecrets(f.Notes[j])
 		}
 	}
+	if len(v.ForwardedRequest) > 0 { // url_rewrite can add a query
+		v.ForwardedRequest[0] = lb.logging.withoutSecrets(v.ForwardedRequest[0])
+	}
 	headers, cookies := cfg.Tenants.CredentialPlaces()
 	headers = slices.Concat(headers, cfg.LoginHeaders, []string{"Authorization", "Proxy-Authorization", "X-Api-Key"})
 	allCookies := len(cfg.LoginHeaders) > 0 || slices.ContainsFunc(v.Filters, func(f admin.ExplainedFilter) bool { return f.Key == "forward_auth" })

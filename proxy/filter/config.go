@@ -69,7 +69,7 @@ type Config struct {
 	// Its requests count as load, and so wake an empty elastic cluster; with a 5xx they count as errors, also for alarms
 	Respond *Respond `key:"respond" short:"status" whole:"redirect_to"`
 	// members get [another path or Host](routing.md#changed-paths); parameters of `Link`, such as `imagesrcset`, are not translated. A group such as `$1` keeps the
-	// suffix that affinity `route` adds to `;jsessionid=`. Put no secret here: `explain` shows the values of variables to any local user, and `$1` in them counts as a group
+	// suffix that affinity `route` adds to `;jsessionid=`. Put a secret only into the query, as a variable: `explain` shows all else to any local user. `$1` in its value counts as a group
 	URLRewrite *URLRewrite `key:"url_rewrite" whole:""`
 
 	Off []string // keys that the file has switched off
