@@ -400,14 +400,19 @@ func TestLoginDomainGetsNoClaims(t *testing.T) {
 // TestLoginGetsNoOtherTenant: a trusted proxy can pass on the client's headers. Members get them only without a tenant.
 func TestLoginGetsNoOtherTenant(t *testing.T) {
 	t.Parallel()
-	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: ["*.app.test", app.test], domains: {web: {}}, forward_auth: {url: LOGIN, headers: [X-Seen]}}`,
-		login: func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("X-Seen", "<"+r.Header.Get("X-Tenant-Name")+r.Header.Get("X-Tenant-Id")+">")
-		}})
-	s.want("GET acme.app.test/\nX-Tenant-Name: bolt\nX-Tenant-Id: 2", "X-Seen: <>", "X-Tenant-Name: acme")
-	s.want("GET acme.app.test/\nX-Tenant-Name: acme", "X-Seen: <acme>")
-	s.want("GET 2.app.test/\nX-Tenant-Id: 2", "X-Seen: <>")
-	s.want("GET app.test/\nX-Tenant-Name: bolt\nX-Tenant-Id: 2", "X-Seen: <bolt2>")
+	for name, id := range map[string]string{"X-Tenant-Name": "X-Tenant-Id", "X-Forwarded-Org": "X-Forwarded-Org-Id"} {
+		s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: ["*.app.test", app.test], domains: {web: {}}, forward_auth: {url: LOGIN, headers: [X-Seen]}}`,
+			tenants: "directory: {file: tenants.csv}, headers: {name: " + name + ", id: " + id + "}",
+			login: func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("X-Seen", "<"+r.Header.Get(name)+r.Header.Get(id)+">")
+			}})
+		s.want("GET acme.app.test/\n"+name+": bolt\n"+id+": 2", "X-Seen: <>", name+": acme")
+		if name == "X-Tenant-Name" {
+			s.want("GET acme.app.test/\n"+name+": acme", "X-Seen: <acme>")
+		}
+		s.want("GET 2.app.test/\n"+id+": 2", "X-Seen: <>")
+		s.want("GET app.test/\n"+name+": bolt\n"+id+": 2", "X-Seen: <bolt2>")
+	}
 }
 
 // TestLoginDomainGetsNoReplacedHeader: its members get these headers only from request_headers, or never.

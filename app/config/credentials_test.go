@@ -148,3 +148,12 @@ services: {a: {hosts: [a.test], members: ["10.0.0.1:80"]}}
 	os.WriteFile(home+"/.postgresql/root.crt", nil, 0o600)
 	f("host=db sslmode=verify-ca", false)
 }
+
+func TestTenantHeadersDiffer(t *testing.T) {
+	for headers, warns := range map[string]bool{"id: X-Tenant-Name": true, "proof: x-tenant-id": true, "name: X-Tenant-Proof": true, `id: "", proof: ""`: false, "id: X-Org": false} {
+		_, said := loadWithTenants(t, "directory: {file: t.csv}, headers: {"+headers+"}", "", "t.csv", "name,id\nacme,1\n")
+		if strings.Contains(said, "so members get it twice") != warns || !warns && said != "" {
+			t.Errorf("%s: %s", headers, said)
+		}
+	}
+}

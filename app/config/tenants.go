@@ -27,6 +27,8 @@ func (d *decoder) checkTenants(c *Config) {
 	d.warnOfTrustedClients(c)
 	if h := &c.Proxy.TenantHeaders; d.at(&h.Name) != nil && h.Name != "" && strings.EqualFold(h.ID, h.Name) {
 		d.problem(d.at(&h.Name), "id and name use the same header", "two different headers")
+	} else if h.ID != "" && strings.EqualFold(h.ID, h.Name) || h.Proof != "" && (strings.EqualFold(h.Proof, h.ID) || strings.EqualFold(h.Proof, h.Name)) {
+		d.warn(d.at(h), "two of id, name and proof use the same header, so members get it twice", "three different headers")
 	}
 	d.checkPlans(t.Plans)
 	if len(t.Plans) > plansMax {
