@@ -12,6 +12,7 @@ groups:
           description: "It does not know its members yet, or it is stopping; see jetway status."
       - alert: JetwayDown
         # With several jobs whose targets are discovered, add `or absent(up{job="NAME"})` for each: one without targets has no series.
+        # That also keeps the alert on after a day, when the last part has forgotten the job.
         expr: absent(jetway_build_info) or on () (max by (job) (up) == 0 and on (job) max_over_time(jetway_build_info[1d]))
         for: 1m
         labels: {severity: critical}
@@ -50,6 +51,7 @@ groups:
           description: "reason and member in the access log show what fails."
       - alert: JetwayNoMember
         # Longer than the range: the first requests after a restart must not raise it. The last part is for a sub-domain.
+        # It also holds if some member is down and the application responds only with 5xx.
         expr: |
           sum by (instance) (rate(jetway_requests_refused_total{reason=~"no_member|no_port"}[2m])) > 0
             or sum by (instance) (rate(jetway_requests_total{code_class="5xx"}[2m])
@@ -61,7 +63,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no member for some requests"
-          description: "jetway services shows the domains without members."
+          description: "jetway services shows the domains without members. If there is none, the members respond only with 5xx."
       - alert: JetwayMemberDown
         expr: jetway_member_up == 0
         for: 5m
