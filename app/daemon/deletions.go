@@ -306,6 +306,8 @@ func (k *orderKeeper) endKeysMadeHere() {
 		isBack := slices.ContainsFunc(e.Tenants, func(name string) bool { // from a backup, and not a new tenant with the old ID
 			who := k.whoHas(name)
 			return who.Since == 0 && slices.Contains(e.Removed, who.ID)
+		}) || slices.ContainsFunc(e.Removed, func(id tenant.ID) bool { // or never gone, and renamed since
+			return e.IsBegun && len(e.Tenants) == 1 && id > 0 && u.list.HasID(id) && k.book.LastDeletedAt(e.Tenants[0], id) == 0
 		})
 		for _, text := range e.Ended {
 			if hash, isKey := tenant.ParseKeyHash(text); isKey && !isBack {

@@ -227,8 +227,8 @@ func TestWarningOfUnreadEdits(t *testing.T) {
 // TestBegunRemovalEndsKeys only if the tenant is gone.
 func TestBegunRemovalEndsKeys(t *testing.T) {
 	dir := t.TempDir()
-	lb, _ := twoSites(t, dir, "name,id\nkept,1\n")
-	for name, id := range map[string]tenant.ID{"kept": 1, "gone": 2} {
+	lb, _ := twoSites(t, dir, "name,id\nkept,1\nnew,3\n")
+	for name, id := range map[string]tenant.ID{"kept": 1, "gone": 2, "renamed": 3} {
 		_, hash := tenant.NewKey()
 		order.NoteEdit(filepath.Join(dir, "tenants.csv"), order.Edit{Tenants: []string{name}, Removed: []tenant.ID{id}, Ended: []string{hash.String()}, IsBegun: true})
 		if lb.orders.endKeysMadeHere(); lb.orders.IsRevoked()(hash) != (name == "gone") {
