@@ -118,6 +118,9 @@ func (r *request) reserve(label []byte, plan *tenant.Plan) (over meter.Exceeded,
 // takeAmounts removes the header from a response. That of an interim one does not count, because servers repeat it in the final one.
 func (a *attempt) takeAmounts() {
 	r, h := a.request, &a.head
+	if h.Status == 101 && !r.takesAmounts() { // the cost does not wait for the end of a tunnel
+		defer r.endAmounts(h.Status, true)
+	}
 	if !r.hidesAmounts() {
 		return
 	}

@@ -518,3 +518,33 @@ func TestDryRunCountsQuota(t *testing.T) {
 		t.Errorf("it has counted %d", n)
 	}
 }
+
+// TestCostOfOpenTunnel counts at once, whether members report amounts or not.
+func TestCostOfOpenTunnel(t *testing.T) {
+	t.Parallel()
+	for _, amounts := range []string{"", ", amounts: [tokens]"} {
+		s := start(t, plan{tenants: "directory: {file: tenants.csv}" + amounts, services: `app: {hosts: ["*.app.test"], domains: {web: {}}, rules: [{path: /ws, cost: 5}]}`,
+			app: func(w http.ResponseWriter, _ *http.Request) {
+				if c, in, err := http.NewResponseController(w).Hijack(); err == nil {
+					defer c.Close()
+					io.WriteString(c, "HTTP/1.1 101 Yes\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
+					io.Copy(io.Discard, in)
+				}
+			}})
+		c := s.dial()
+		c.send("GET acme.app.test/ws\nConnection: upgrade\nUpgrade: websocket")
+		if line, _ := c.in.ReadString('\n'); !strings.Contains(line, " 101 ") {
+			t.Fatal(line)
+		}
+		takeCost := func() (n uint64) {
+			s.Meter().TakeUsage(func(_ *meter.Tenant, _ string, _ *meter.Counts, a meter.Amounts) { n += a.Get("cost") })
+			return n
+		}
+		whileOpen := takeCost()
+		c.Close()
+		s.awaitIdle()
+		if atEnd := takeCost(); whileOpen != 5 || atEnd != 0 {
+			t.Errorf("%q: it costs %d while it is open, and %d at its end", amounts, whileOpen, atEnd)
+		}
+	}
+}
