@@ -236,6 +236,9 @@ func (p *Prober) checkHTTP(conn net.Conn, t *balancer.CheckTarget) (int, error) 
 	}
 	req.SetUserAgent(userAgent)
 	req.Set(fasthttp.HeaderAccept, "*/*")
+	if h.ExpectedText != "" { // without the header, a member may compress
+		req.Set(fasthttp.HeaderAcceptEncoding, "identity")
+	}
 	req.SetConnectionClose()
 	w := bufio.NewWriter(conn)
 	if err := req.Write(w); err != nil {

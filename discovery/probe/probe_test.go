@@ -284,8 +284,10 @@ func TestHTTPLikeRequests(t *testing.T) {
 		"Transfer-Encoding: identity\r\n\r\nok", "Content-Length: 2\n\nok", "Link: " + strings.Repeat("a", 20<<10) + "\r\n\r\nok"} {
 		conn, member := net.Pipe()
 		go func() {
-			member.Read(make([]byte, 4<<10))
-			io.WriteString(member, "HTTP/1.1 200 OK\r\n"+rest)
+			request := make([]byte, 4<<10)
+			if member.Read(request); strings.Contains(string(request), "Accept-Encoding: identity") { // else it could compress
+				io.WriteString(member, "HTTP/1.1 200 OK\r\n"+rest)
+			}
 			member.Close()
 		}()
 		target := balancer.CheckTarget{Endpoint: &balancer.Endpoint{Address: "m"}, Health: balancer.HealthConfig{Path: "/", ExpectedText: "ok"}}
