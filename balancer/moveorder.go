@@ -109,7 +109,7 @@ func (p *movePlan) make() error {
 	case len(p.notes) == 0 && p.To == "":
 		return fmt.Errorf("the move of tenant %q counts no more, so there is nothing to undo", p.Tenant)
 	case len(p.notes) == 0:
-		return fmt.Errorf("no service sends tenant %q anywhere", p.Tenant)
+		return fmt.Errorf("no service sends tenant %q anywhere; see its place with \"jetway tenants show\", and correct that first", p.Tenant)
 	case p.To == "":
 		return fmt.Errorf("the domain that tenant %q came from does not exist any more; the move ends when the tenant is placed in its new domain, "+
 			"or when you move it with --to", p.Tenant)

@@ -26,7 +26,8 @@ type Rule struct {
 	Long string `key:"long_requests,optional" words:"work,idle" missing:"Jetway finds out"`
 	// true: its requests [wait first](sharing.md#inside-a-tenant), and are refused first, among those of their tenant
 	Background bool `key:"background"`
-	// what a request [costs](usage.md#amounts), such as 5 or `{tokens: 500}`, unless its member reports this amount
+	// what a request [costs](usage.md#amounts), such as 5 or `{tokens: 500}`, unless its member reports this amount. It counts only for the path as the client has sent it:
+	// if members ignore case, or a rewrite leads here, give those paths a cost too
 	Cost tenant.Amounts `key:"cost,optional" is:"cost"`
 	// replace those of the service, and 0s removes one
 	Timeouts Timeouts `key:"timeouts"`

@@ -142,7 +142,7 @@ type Timeouts struct {
 	// [security](security.md#slow-uploads); 0B: no limit
 	BodyMinRate int64 `key:"body_min_rate" is:"size" default:"512B"`
 	// idle client connection between two requests, or without progress of a request body, for which it is at least `header`. Make it longer than the idle time of
-	// a proxy in front (nginx: 60 s), or some of its requests get 502
+	// a proxy in front (nginx: 60 s), or some of its requests get 502. Below 5 s, httpx with HTTP/2 can fail a request that the member gets
 	Idle time.Duration `key:"idle" default:"60s" min:"1ms"`
 	// to connect to a member
 	Connect time.Duration `key:"connect" default:"1s" min:"1ms"`
@@ -178,7 +178,7 @@ type Limits struct {
 	// largest number of unfinished uploads from one such source to one member, see
 	// [security](security.md#slow-uploads); 0: no limit
 	UploadsPerSource int `key:"uploads_per_source" default:"50"`
-	// Jetway closes a client connection after this many requests; 0: no limit
+	// Jetway closes a client connection after this many requests. With HTTP/2, Java, undici and httpx then fail the last one, although the member gets it; 0: no limit
 	RequestsPerConnection int `key:"requests_per_connection"`
 	// largest number of requests at a time on one connection with HTTP/2 or HTTP/3; a gRPC client with more calls waits until one ends. If memory is short, one slow stream can close its whole HTTP/2 connection. An upload can keep 16 MiB, or a 125th of the memory; one by HTTP/3 8 MiB
 	StreamsPerConnection int `key:"streams_per_connection" default:"128" min:"1" max:"10000"`

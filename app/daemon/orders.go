@@ -365,7 +365,7 @@ func (k *orderKeeper) warnings() []problem.Problem {
 	peers := k.lb.mesh.Peers()
 	for _, p := range peers {
 		if p.Connected && math.Abs(p.ClockAhead) > clockOffMax.Seconds() {
-			list = append(list, problem.Clock.Sayf("the clocks of %s and %s differ by %.0f s, so tokens end at different times; set them by NTP", k.Name, p.Name, math.Abs(p.ClockAhead)))
+			list = append(list, problem.Clock.Sayf("the clocks of %s and %s differ by %.0f s, so blocks and tokens end at different times; set them by NTP", k.Name, p.Name, math.Abs(p.ClockAhead)))
 		}
 	}
 	for _, b := range k.Store.Standings() {

@@ -69,7 +69,7 @@ type Config struct {
 	// Its requests count as load, and so wake an empty elastic cluster; with a 5xx they count as errors, also for alarms
 	Respond *Respond `key:"respond" short:"status" whole:"redirect_to"`
 	// members get [another path or Host](routing.md#changed-paths); parameters of `Link`, such as `imagesrcset`, are not translated. A group such as `$1` keeps the
-	// suffix that affinity `route` adds to `;jsessionid=`. Put a secret only into the query, as a variable: `explain` shows all else to any local user. `$1` in its value counts as a group
+	// suffix that affinity `route` adds to `;jsessionid=`. `explain` shows the result to any local user. It hides only a variable behind a `?` that is written in the file, if its value has 6 characters or more and no `$1`, which counts as a group
 	URLRewrite *URLRewrite `key:"url_rewrite" whole:""`
 
 	Off []string // keys that the file has switched off
