@@ -176,6 +176,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 				return err
 			}, func(hashes []string) {
 				if c.Name() == "remove" { // Jetway may not run, and then cannot find them at its start
+					edited.Ended = hashes
 					noteEdit(c, t.Directory.TenantsFile, args, order.Edit{Tenants: edited.Tenants, Removed: edited.Removed, Ended: hashes, IsBegun: true})
 				}
 			})

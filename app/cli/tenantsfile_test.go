@@ -447,6 +447,9 @@ func TestEndOfKeysIsNotedFirst(t *testing.T) {
 		if list := noted.WithBegun(); len(list) != 1 || len(list[0].Ended) != 1 || list[0].Ended[0] != hash.String() {
 			t.Errorf("%s has noted %q", command, noted)
 		}
+		if all, _ := order.ReadEdits(tenants); command == "remove acme" && (len(all.List()) != 1 || len(all.List()[0].Ended) != 1) {
+			t.Errorf("at its end, %s has noted %q", command, all)
+		}
 	}
 }
 

@@ -236,3 +236,16 @@ func TestBegunRemovalEndsKeys(t *testing.T) {
 		}
 	}
 }
+
+// TestFinishedRemovalEndsKeys, also if another tenant has got the ID.
+func TestFinishedRemovalEndsKeys(t *testing.T) {
+	dir := t.TempDir()
+	lb, _ := twoSites(t, dir, "name,id\nother,7\n")
+	_, hash := tenant.NewKey()
+	for _, isBegun := range []bool{true, false} {
+		order.NoteEdit(filepath.Join(dir, "tenants.csv"), order.Edit{Tenants: []string{"acme"}, Removed: []tenant.ID{7}, Ended: []string{hash.String()}, IsBegun: isBegun})
+	}
+	if lb.orders.endKeysMadeHere(); !lb.orders.IsRevoked()(hash) {
+		t.Error("the key is not revoked")
+	}
+}
