@@ -118,9 +118,6 @@ func (r *request) reserve(label []byte, plan *tenant.Plan) (over meter.Exceeded,
 // takeAmounts removes the header from a response. That of an interim one does not count, because servers repeat it in the final one.
 func (a *attempt) takeAmounts() {
 	r, h := a.request, &a.head
-	if h.Status == 101 && !r.takesAmounts() { // the cost does not wait for the end of a tunnel
-		defer r.endAmounts(h.Status, true)
-	}
 	if !r.hidesAmounts() {
 		return
 	}
@@ -149,7 +146,7 @@ func (a *attempt) takeAmounts() {
 		r.grpc.noteStatus(status)
 	}
 	r.amounts.isWhole = !h.CanHaveTrailers(r.head.Method)
-	if r.amounts.isWhole && (r.cost() == "" || h.Status >= 400 || h.Status == 101) {
+	if r.amounts.isWhole && (r.cost() == "" || h.Status >= 400) {
 		r.endAmounts(h.Status, true)
 	} else if r.amounts.isWhole || !isAnnounced && !r.grpc.is && !a.mc.isStream { // it can be an idle stream
 		r.learnAmounts()

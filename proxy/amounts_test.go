@@ -531,6 +531,8 @@ func TestCostOfOpenTunnel(t *testing.T) {
 					io.Copy(io.Discard, in)
 				}
 			}})
+		s.want("GET acme.app.test/ws", "status 502") // this 101 costs nothing
+		s.awaitIdle()
 		c := s.dial()
 		c.send("GET acme.app.test/ws\nConnection: upgrade\nUpgrade: websocket")
 		if line, _ := c.in.ReadString('\n'); !strings.Contains(line, " 101 ") {

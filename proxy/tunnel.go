@@ -18,6 +18,7 @@ func (a *attempt) tunnel() {
 	a.stopHelpers()
 	a.leavePlace(c.recentTime)
 	w.started, w.closesConn, w.status, r.phase = true, true, 101, phaseTunnel
+	r.endAmounts(101, true) // the cost does not wait for the end
 	a.input.Forget()
 	mc.SetReadBy(time.Time{}) // the deadline for the response does not apply to the tunnel
 	// This is before the client learns of its tunnel.
