@@ -177,7 +177,7 @@ type MemberTLS struct {
 	Site      bool                       // the members are load balancers of another site, and CAFile has the shared key
 }
 
-// MemberTexts is the part of MemberTLS that no configuration file has.
+// MemberTexts is the part of MemberTLS that has no keys in the configuration file.
 type MemberTexts struct {
 	CA, Cert, Key string // PEM, in place of the files
 	AltNames      string // names and URIs with spaces between them: the certificate needs one of them, in place of ServerName

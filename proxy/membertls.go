@@ -62,7 +62,7 @@ func MemberTLSConfig(e *balancer.Endpoint) (*tls.Config, error) {
 		c.ServerName = e.Upstream.Member().CertificateName()
 	}
 	if cfg.Text().CA != "" {
-		c.RootCAs = poolOf(cfg.Text().CA)
+		c.RootCAs = pemfile.PoolOf([]byte(cfg.Text().CA))
 	} else if cfg.CAFile != "" {
 		var err error
 		if c.RootCAs, err = certs.ReadCAs(cfg.CAFile, "member_tls.ca_file", ""); err != nil {
@@ -114,13 +114,6 @@ func certificateForMembers(cfg *balancer.MemberTLS) (*tls.Certificate, error) {
 		return nil, fmt.Errorf("cannot use member_tls.cert_file %q: %w", cfg.CertFile, err)
 	}
 	return pair, nil
-}
-
-// poolOf returns the authorities in a text of PEM. Without any, nobody is trusted.
-func poolOf(text string) *x509.CertPool {
-	pool := x509.NewCertPool()
-	pool.AppendCertsFromPEM([]byte(text))
-	return pool
 }
 
 // verifyMember verifies a certificate as crypto/tls does, but for any of these names. An empty one

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"jetway/internal/compat"
+	"jetway/internal/pemfile"
 	"jetway/internal/subject"
 	"jetway/proxy/certs"
 )
@@ -43,7 +44,7 @@ func newServerTLS(lc *ListenerConfig, store *certs.Store, before *listenerState)
 		}
 	}
 	if lc.TLS.ClientCAText != "" {
-		c.ClientCAs, c.ClientAuth = poolOf(lc.TLS.ClientCAText), tls.RequestClientCert
+		c.ClientCAs, c.ClientAuth = pemfile.PoolOf([]byte(lc.TLS.ClientCAText)), tls.RequestClientCert
 		if lc.TLS.RequireClientCert {
 			c.ClientAuth = tls.RequireAndVerifyClientCert
 		}

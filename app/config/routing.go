@@ -4,8 +4,10 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"unique"
 
 	"jetway/balancer"
+	"jetway/internal/pemfile"
 	"jetway/tenant"
 )
 
@@ -22,6 +24,7 @@ func (c *Config) RoutingConfig(d tenant.Directory, numbers *tenant.PlanNumbers) 
 		resolver.SetServices(c.serviceNames())
 	}
 	b := balancer.Config{Origin: c.Proxy.Origin, Clusters: slices.Concat(c.Clusters, c.siteClusters()), Tenants: resolver, FailOver: c.FailOver, AdminHost: c.Admin.Host}
+	texts := map[string]unique.Handle[balancer.MemberTexts]{}
 	for i := range b.Clusters {
 		m := &b.Clusters[i].MemberTLS
 		for _, f := range [][2]string{{"ca_file", m.CAFile}, {"cert_file", m.CertFile}, {"key_file", m.KeyFile}} {
@@ -34,6 +37,12 @@ func (c *Config) RoutingConfig(d tenant.Directory, numbers *tenant.PlanNumbers) 
 			}
 			m.CASum += fmt.Sprintf("%x", sha256.Sum256(data))
 		}
+		if key := fmt.Sprintf("%q", []string{m.CAFile, m.CertFile, m.KeyFile}); m.CASum != "" && !m.Site {
+			if _, isRead := texts[key]; !isRead {
+				texts[key] = readMemberTexts(m)
+			}
+			m.Texts = texts[key]
+		}
 	}
 	b.Listeners = c.routingListeners()
 	if slices.ContainsFunc(b.Clusters, func(cl balancer.ClusterConfig) bool { return len(cl.Listeners) > 0 }) {
@@ -43,6 +52,18 @@ func (c *Config) RoutingConfig(d tenant.Directory, numbers *tenant.PlanNumbers) 
 		}
 	}
 	return b, nil
+}
+
+// readMemberTexts reads the files of member_tls now. When a member joins, they can be in the middle of a replacement.
+func readMemberTexts(m *balancer.MemberTLS) unique.Handle[balancer.MemberTexts] {
+	var t balancer.MemberTexts
+	if m.CAFile != "" {
+		t.CA = pemfile.AuthoritiesText(m.CAFile)
+	}
+	if m.CertFile != "" {
+		t.Cert, t.Key = pemfile.PairText(m.CertFile, m.KeyFile)
+	}
+	return unique.Make(t)
 }
 
 func (c *Config) routingListeners() []balancer.Listener {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strings"
 
+	"jetway/internal/pemfile"
 	"jetway/proxy/filter"
 )
 
@@ -55,8 +56,7 @@ func (t *translation) clientCertOf(in *ingress) (*filter.ClientCert, *fault) {
 		if settings.Revoked == nil && len(s.Data.CRL) > 0 {
 			settings.Revoked = [][]byte{s.Data.CRL}
 		}
-		a.checked, a.filter, a.problem, a.pool = s, &settings, nil, x509.NewCertPool()
-		a.pool.AppendCertsFromPEM(s.Data.CA)
+		a.checked, a.filter, a.problem, a.pool = s, &settings, nil, pemfile.PoolOf(s.Data.CA)
 		if a.notice = nil; s.Data.CRL != nil && len(s.Data.CRL) == 0 { // as in ingress-nginx, because charts write the key also without a list
 			a.notice = faultf("InvalidCertificate", "no client certificate counts as revoked: ca.crl of the Secret %s is empty; expected a revocation list, or no such key", s.Key()).harmless()
 		}

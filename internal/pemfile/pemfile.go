@@ -63,7 +63,11 @@ func ReadAuthorities(path string) (pool *x509.CertPool, notes []*Error, err erro
 			notes = append(notes, unused(path, &b, err.Error()))
 		default:
 			periods = append(periods, Period{c.NotBefore, c.NotAfter})
-			if pool.AddCert(c); c.PublicKey == nil || len(c.UnhandledCriticalExtensions) > 0 {
+			if isOldLeaf(c) {
+				unfit = append(unfit, &Error{path, problem.New(fmt.Sprintf("has a block %s that counts only for itself, because it is of version 1 and not self-signed", &b),
+					"the certificate of an authority, with CA:TRUE")})
+			}
+			if Trust(pool, c); c.PublicKey == nil || len(c.UnhandledCriticalExtensions) > 0 {
 				unfit = append(unfit, &Error{path, problem.New(fmt.Sprintf("has a block %s that can verify nothing, because of its key or a critical extension", &b),
 					"a key of plain RSA, ECDSA or Ed25519, and no constraint by directory names")})
 			}
@@ -104,7 +108,7 @@ func noCertificate(path string, blocks []block) error {
 	case b.kind == "PKCS7":
 		return &Error{path, convertible(path, "is PKCS #7 (.p7b)", "openssl pkcs7 -print_certs -in FILE -out NEW")}
 	case b.kind == "TRUSTED CERTIFICATE" && len(blocks) > 1: // x509 would keep only the first
-		return &Error{path, convertible(path, "has certificates with trust settings of OpenSSL", "openssl storeutl -certs -out NEW FILE")}
+		return &Error{path, convertible(path, "has certificates with trust settings of OpenSSL, and without these the rejected ones would count too", "openssl storeutl -certs -out NEW FILE")}
 	case b.kind == "TRUSTED CERTIFICATE":
 		return &Error{path, convertible(path, "has a certificate with trust settings of OpenSSL", "openssl x509 -in FILE -out NEW")}
 	}

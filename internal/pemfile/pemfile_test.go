@@ -4,8 +4,10 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"fmt"
 	"os"
@@ -250,5 +252,49 @@ func TestConversionOverwritesNothing(t *testing.T) {
 	}
 	if err := convertible("site.cer", "is other", "FILE P12 NEW"); !strings.HasSuffix(err.Error(), "site.cer site.cer-2.p12 site.cer-3.pem") {
 		t.Error(err)
+	}
+}
+
+// asVersion1 signs a certificate anew, without its version and extensions.
+func asVersion1(t *testing.T, c, by *issued) *issued {
+	var whole struct {
+		Signed    []asn1.RawValue
+		Algorithm asn1.RawValue
+		Signature asn1.BitString
+	}
+	if _, err := asn1.Unmarshal(c.certificate.Raw, &whole); err != nil {
+		t.Fatal(err)
+	}
+	whole.Signed = whole.Signed[1:7]
+	signed, _ := asn1.Marshal(whole.Signed)
+	sum := sha256.Sum256(signed)
+	signature, _ := ecdsa.SignASN1(rand.Reader, by.key, sum[:])
+	whole.Signature = asn1.BitString{Bytes: signature, BitLength: 8 * len(signature)}
+	der, _ := asn1.Marshal(whole)
+	old, err := x509.ParseCertificate(der)
+	if err != nil || old.Version != 1 {
+		t.Fatal(old, err)
+	}
+	return &issued{certificate: old, key: c.key}
+}
+
+// TestOldLeafSignsNothing: an operator lists it to admit one client. An old root still is an authority.
+func TestOldLeafSignsNothing(t *testing.T) {
+	root := issue(t, "root", nil)
+	root = asVersion1(t, root, root)
+	leaf := asVersion1(t, issue(t, "leaf", root), root)
+	forged := issue(t, "admin", leaf)
+	for _, trusted := range []*issued{root, leaf} {
+		path := write(t, filepath.Join(t.TempDir(), "ca.pem"), encode("CERTIFICATE", trusted.certificate.Raw))
+		ofFile, notes, err := ReadAuthorities(path)
+		if err != nil || (len(notes) > 0) != (trusted == leaf) {
+			t.Fatal(notes, err)
+		}
+		for _, pool := range []*x509.CertPool{ofFile, PoolOf([]byte(AuthoritiesText(path)))} {
+			_, ofLeaf := leaf.certificate.Verify(x509.VerifyOptions{Roots: pool})
+			if _, ofForged := forged.certificate.Verify(x509.VerifyOptions{Roots: pool}); ofLeaf != nil || ofForged == nil {
+				t.Errorf("with %s, the leaf gives %v, and what it has signed %v", trusted.certificate.Subject, ofLeaf, ofForged)
+			}
+		}
 	}
 }

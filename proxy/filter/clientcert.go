@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"jetway/internal/pattern"
+	"jetway/internal/pemfile"
 	"jetway/internal/subject"
 	"jetway/tenant/proof"
 )
@@ -57,7 +58,7 @@ func (s *ClientCert) New(*Env) (f Filter, err error) {
 		if err != nil {
 			return f, err
 		}
-		c.roots.AddCert(authority)
+		pemfile.Trust(c.roots, authority)
 	}
 	if len(s.Authorities) == 0 {
 		return f, errors.New("it has no authority")
