@@ -210,9 +210,12 @@ func parseForwarded(b []byte) (netip.Addr, bool) {
 		ap, err := netip.ParseAddrPort(s)
 		return ap.Addr().Unmap().WithZone(""), err == nil
 	}
-	if colon := strings.LastIndexByte(s, ':'); colon > 0 && strings.Contains(s[:colon], ".") { // some write a mapped address and its port without brackets
+	if colon := strings.LastIndexByte(s, ':'); colon > 0 && (strings.Contains(s[:colon], ".") || isLongPort(s[colon+1:])) { // some write an address and its port without brackets
 		s = s[:colon]
 	}
 	a, err := netip.ParseAddr(s)
 	return a.Unmap().WithZone(""), err == nil
 }
+
+// isLongPort reports whether the end of an IPv6 address has five digits, which is too long for a part of it.
+func isLongPort(s string) bool { return len(s) == 5 && strings.Trim(s, "0123456789") == "" }
