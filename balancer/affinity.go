@@ -20,7 +20,7 @@ type Affinity struct {
 	Mode AffinityMode `key:"mode" words:"cookie,route,learn,source,none" default:"cookie"`
 	// how long a session lasts without requests; modes cookie and learn
 	Timeout time.Duration `key:"timeout" min:"1s" missing:"the session_timeout"`
-	// how long a draining member keeps its sessions; then they move to another member; 0s: until they end or the member
+	// how long a draining member keeps its sessions, from when each load balancer hears of the drain; then they move to another member; 0s: until they end or the member
 	// leaves
 	DrainTimeout time.Duration `key:"drain"`
 	// keys for cookies, one per line, see `jetway keygen cookie`: the current key, then at most one previous key; use

@@ -28,7 +28,7 @@ type Config struct {
 	AccessLog accesslog.Config `key:"loadbalancer.access_log"`
 	// proxies whose forwarding headers (X-Forwarded-*, Forwarded, X-Request-Id; X-Real-IP is only passed on, and names no client) and tenant headers Jetway
 	// accepts; it replaces those of all other clients. A proxy that sends only Forwarded must remove X-Forwarded-*, or clients choose their address.
-	// After an empty item in X-Forwarded-For, the client is not known. Rails also believes `Client-IP`, so remove that with `request_headers`, like `X-Proxied-Https`, `Proxy-ssl-id` and `Proxy-auth-cert` for Jetty. Jetty takes the first address of the list, which the client chooses, unless you set `X-Forwarded-For: "{client}"` there
+	// After an empty or unreadable item in X-Forwarded-For, the client is not known. Rails also believes `Client-IP`, so remove that with `request_headers`, like `X-Proxied-Https`, `Proxy-ssl-id` and `Proxy-auth-cert` for Jetty. Jetty takes the first address of the list, which the client chooses, unless you set `X-Forwarded-For: "{client}"` there
 	TrustedProxies []netip.Prefix `key:"loadbalancer.trusted_proxies"`
 	// true: add a Via header to requests, and after `response_headers` to responses; nginx members then stop compressing, unless they have
 	// `gzip_proxied any`
@@ -41,7 +41,7 @@ type Config struct {
 	// headers in which members get the tenant; Jetway removes the client's own headers with these names, but none that you have switched off.
 	// A placeholder such as `{header_x_tenant_name}` has what a trusted proxy has sent. The request that a health check repeats can have a tenant's former name
 	TenantHeaders TenantHeaders `key:"tenants.headers"`
-	// up to 8 [amounts](usage.md#amounts) that members report in the header or trailer Jetway-Amounts; empty: it is a header like others
+	// up to 8 [amounts](usage.md#amounts) that members report in the header or trailer Jetway-Amounts. One with a new name begins its quotas anew; empty: it is a header like others
 	Amounts       []string `key:"tenants.amounts,optional" is:"amount"`
 	Compatibility compat.Release
 }
@@ -115,7 +115,7 @@ type TLSConfig struct {
 	// PEM, CAs that sign client certificates; members get the subject as X-Client-Cert-Subject; empty: no client certificates. With TLS 1.3, GnuTLS 3.7 (wget) may send no
 	// RSA certificate, so use ECDSA, and wolfSSL 5.5 must not resume sessions. A certificate with an RSA-PSS key or a negative
 	// serial number fails the handshake, which only a metric counts. The log says why others are refused, at most five times a minute for each.
-	// Only `jetway status` warns of a CA that is not valid yet or expires soon
+	// A certificate without `CA:TRUE` counts only for itself, unless it is self-signed and of version 1. Only `jetway status` warns of a CA that is not valid yet or expires soon
 	ClientCAFile string `key:"client_ca_file" is:"file" check:"certificates"`
 	// text of that subject; rfc4514: in the order of the certificate; sorted: in the fixed order CN, OU, O, L, ST, C, with
 	// DC and e-mail in hexadecimal, so different subjects can look the same

@@ -62,7 +62,7 @@ const SchemaVersion = order.SchemaVersion
 // Config says where the admin listener is and who may use it.
 type Config struct {
 	// host:port; if the default address is in use, Jetway runs without the API; if an address given here is in use,
-	// Jetway does not start. A client whose body is megabytes too large can get a reset in place of the 413
+	// Jetway does not start. A client whose body is megabytes too large can get a reset in place of the 413. For `[::]`, commands use 127.0.0.1, so a certificate needs that address, or give `--admin`
 	Address            string `key:"address,restart" is:"address" default:"127.0.0.1:9280"` // DefaultAddress
 	FailIfAddressInUse bool   // if the address is in use, return an error instead of logging a warning
 	// a host name on which the listeners also serve the API and the dashboard, only over HTTPS and with a

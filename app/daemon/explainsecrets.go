@@ -22,6 +22,9 @@ func (lb *loadBalancer) hideCredentials(v *admin.Explanation) {
 			f.Notes[j] = lb.logging.withoutSecrets(f.Notes[j])
 		}
 	}
+	if v.Response != nil {
+		v.Response.Text = lb.logging.withoutSecrets(v.Response.Text)
+	}
 	if len(v.ForwardedRequest) > 0 { // url_rewrite can add a query
 		v.ForwardedRequest[0] = lb.logging.withoutSecrets(v.ForwardedRequest[0])
 	}

@@ -117,7 +117,7 @@ func (e *Env) checkSettings(s *tenant.Settings) error {
 	}
 	for key, q := range s.AmountQuotas() {
 		if name := tenant.NewAmounts(q.Amounts).UnknownIn(e.Router.Table().Tenants().Amounts()); name != "" {
-			return inField("settings."+key+".amounts", fmt.Errorf("there is no amount %q; expected cost, or a name in tenants.amounts", name))
+			return inField("settings."+key+".amounts", fmt.Errorf("there is no amount %q; expected cost, or a name in tenants.amounts; if the tenant has it from before, give it an empty value too", name))
 		}
 		if q.Service == "" || q.Service == "*" {
 			continue
