@@ -130,7 +130,7 @@ func releases() Kind {
 		InEffect: func(e *Env, _ int, add func(Item)) int {
 			for _, stored := range inEffect(e.Releases.Table) {
 				r, _ := decode[release.Record](stored)
-				if r.State == balancer.Running {
+				if r = e.Releases.AsItCounts(r); r.State == balancer.Running {
 					add(itemOf("release", r.Service, fmt.Sprintf("from %s to %s at %g%%", r.From, r.To, r.Percent()), "jetway release abort "+word(r.Service), stored))
 				}
 				for _, from := range slices.Sorted(maps.Keys(e.Releases.Results(&r))) {

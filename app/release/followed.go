@@ -19,7 +19,11 @@ import (
 // name of the serving domain can be in use for the next version by then, which must not get the tenants. So each load
 // balancer notes what it sees. Only it writes its notes, and they tell a peer that has been away which members are released.
 
-const sightingKind = "release_result"
+const (
+	sightingKind = "release_result"
+	// lateAfter is how long after the change of a record the first sighting is late.
+	lateAfter = 5 * time.Second
+)
 
 // resultID names a result: that a domain serves in place of another one.
 type resultID struct {
@@ -36,6 +40,8 @@ func resultOf(r *Record, domain string) resultID {
 type sighting struct {
 	resultID
 	Node string `json:"node"`
+	// It has learned of the result only later, so its first configuration can be from after the release.
+	IsLate bool `json:"late,omitempty"`
 	// The members of Domain and of Serving, when the result has last counted there.
 	Old string `json:"old"`
 	New string `json:"new"`
@@ -50,6 +56,23 @@ type sighting struct {
 
 // hasMovedMembers reports whether the configuration has followed with other members.
 func (s sighting) hasMovedMembers() bool { return s.FollowedAt != 0 && s.Followed != s.Old }
+
+// hasOld reports whether a replaced sub-domain still has a member that is old for this sighting. Peers can have other ones.
+// But if it is late, it may have taken the released members for old before it has heard from the witness.
+func (s sighting) hasOld(now Members, witness sighting) bool {
+	return slices.ContainsFunc(s.Replacements, func(p replacement) bool {
+		for _, seen := range witness.Replacements {
+			if s.IsLate && !witness.IsLate {
+				p.Old = without(p.Old, without(seen.Released, seen.Old))
+			}
+		}
+		return p.hasOld(now)
+	})
+}
+
+func (k *Keeper) sightingKey(service, domain string) string {
+	return strings.Join([]string{k.Node, service, domain}, " ")
+}
 
 // Reconfigure calls apply, which gives the Router another configuration, with these members. undoes says that this was in
 // use a moment ago, and that the one since was a mistake.
@@ -82,7 +105,7 @@ func (k *Keeper) noteSightings(undoes bool) {
 				continue
 			}
 			text, _ := json.Marshal(s) // it has only plain values
-			key := strings.Join([]string{k.Node, r.Service, domain}, " ")
+			key := k.sightingKey(r.Service, domain)
 			changed = append(changed, store.Record{Key: key, Value: string(text), Version: store.Version{Number: max(time.Now().UnixMilli(), k.sightingTable.Get(key).Number+1)}})
 		}
 	}
@@ -99,6 +122,7 @@ func (k *Keeper) sight(r *Record, domain string, undoes bool) (s sighting, isNew
 	s = sighting{resultID: resultOf(r, domain), Node: k.Node}
 	last, isKnown := k.sightings[s.resultID][k.Node]
 	s.Old, s.New, s.Replacements, s.Assumed = k.Members[domain], k.Members[s.Serving], last.Replacements, last.Assumed
+	s.IsLate = last.IsLate || !isKnown && (k.startedAt.After(r.Changed) || time.Since(r.Changed) > lateAfter)
 	hasEnded := k.hasEndedLocked(s.resultID)
 	switch {
 	case serves && (!hasEnded || undoes && isKnown && s.Old == last.Old && s.New == last.New):
@@ -128,11 +152,11 @@ func (k *Keeper) useSighting(_, stored store.Record, _ store.Origin) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	had := k.hasEndedLocked(s.resultID)
+	had, lagged := k.hasEndedLocked(s.resultID), k.lagsLocked(s.resultID)
 	if k.sightings[s.resultID] == nil {
 		k.sightings[s.resultID] = map[string]sighting{}
 	}
-	if k.sightings[s.resultID][s.Node] = s; had != k.hasEndedLocked(s.resultID) {
+	if k.sightings[s.resultID][s.Node] = s; had != k.hasEndedLocked(s.resultID) || lagged != k.lagsLocked(s.resultID) {
 		k.routeLocked()
 	}
 }
@@ -142,11 +166,10 @@ func (k *Keeper) hasEndedLocked(of resultID) bool { return k.endsWithLocked(of, 
 
 // endsWithLocked is hasEndedLocked for a configuration with these members.
 func (k *Keeper) endsWithLocked(of resultID, now Members) bool {
-	members := now[of.Domain]
-	hasOld := slices.ContainsFunc(k.sightings[of][k.Node].Replacements, func(p replacement) bool { return p.hasOld(now) }) // peers can have other ones
+	members, own := now[of.Domain], k.sightings[of][k.Node]
 	for _, s := range k.sightings[of] {
 		switch {
-		case !hasOld && (haveMoved(s.Replacements, now) || haveMoved(s.Assumed, now) && !areSwapped(s.Assumed, now)):
+		case !own.hasOld(now, s) && (haveMoved(s.Replacements, now) || haveMoved(s.Assumed, now) && !areSwapped(s.Assumed, now)):
 			return true
 		case s.FollowedAt == 0:
 		case s.Node == k.Node:
@@ -195,7 +218,22 @@ func (k *Keeper) routedResultsLocked(r *Record) map[string]string {
 		_, stays := k.Members[serving]
 		return stays && k.hasEndedLocked(resultOf(r, domain))
 	})
+	for of := range k.sightings { // the next release has dropped it while this load balancer was away
+		if r.Replaced[of.Domain] == "" && k.lagsLocked(of) && k.sightingTable.Get(k.sightingKey(r.Service, of.Domain)).IsOn() {
+			if results == nil {
+				results = map[string]string{}
+			}
+			results[of.Domain] = of.Serving
+		}
+	}
 	return results
+}
+
+// lagsLocked reports whether a peer has followed a result with other members, while nothing has changed here since it counted.
+func (k *Keeper) lagsLocked(of resultID) bool {
+	own, isKnown := k.sightings[of][k.Node]
+	return isKnown && own.FollowedAt == 0 && own.Old == k.Members[of.Domain] && own.New == k.Members[of.Serving] &&
+		slices.ContainsFunc(slices.Collect(maps.Values(k.sightings[of])), sighting.hasMovedMembers)
 }
 
 // checkResultsStay refuses a new release that drops a result, if that would bring the old version back here.

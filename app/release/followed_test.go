@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/internal/store"
 	"jetway/internal/store/storetest"
 )
 
@@ -170,6 +171,36 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		}
 		p.expect("a", "v2")
 	})
+	f("the next release begins while a peer with its file is away", func(p *pair) {
+		p.reload("b", duringRelease)
+		p.Crash(p.hosts["b"])
+		p.reload("a", nextRelease)
+		if err := startRelease(p.t, 0.01)(p.keeper("a")); err != nil {
+			p.t.Fatal(err)
+		}
+		for range 2 {
+			p.restart("b", duringRelease)
+			p.expect("b", "v2")
+		}
+		p.reload("b", nextRelease)
+		p.expect("b", "v2")
+	})
+	for name, file := range map[string]Members{"later": nextRelease, "earlier": {"blue": "v0", "green": "v1"}} {
+		f("a peer with a "+name+" file hears of the finish before the notes", func(p *pair) {
+			p.Crash(p.hosts["b"])
+			p.reload("a", duringRelease)
+			a := p.keeper("a")
+			note := a.sightingTable.Get(a.sightingKey("shop", "blue"))
+			p.Crash(p.hosts["a"])
+			p.restart("b", file)
+			p.keeper("b").sightingTable.Take(store.Here, note)
+			if name == "later" {
+				p.expect("b", "v2")
+			}
+			p.restart("a", duringRelease)
+			p.expect("a", "v2")
+		})
+	}
 	f("in one change, and back", func(p *pair) {
 		p.reload("a", nextRelease)
 		p.expect("a", "v2")

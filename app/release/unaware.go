@@ -55,6 +55,13 @@ func (k *Keeper) afterFinishesLocked(r Record) Record {
 	return r
 }
 
+// AsItCounts returns a stored record as it counts after the last finish.
+func (k *Keeper) AsItCounts(r Record) Record {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.afterFinishesLocked(r)
+}
+
 // knownOf returns Record.Knows for a new record. It is never empty.
 func (k *Keeper) knownOf(next *Record) []int64 {
 	k.mu.Lock()
