@@ -202,6 +202,18 @@ func TestForwardAuthByDomain(t *testing.T) {
 	s.want("GET /\nCookie: sid=ann", "auth_unavailable")
 }
 
+func TestLoginDomainWithoutKeepAlive(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, forward_auth: {domain: auth}}, login: {domains: {auth: {}}, member_keep_alive: false}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			w.WriteHeader(http.StatusUnauthorized)
+			fmt.Fprint(w, r.RemoteAddr, " closes: ", r.Close)
+		}})
+	if first, second := s.want("GET /", "closes: true"), s.ask("GET /"); first.body == second.body {
+		t.Error("both questions came from", first.body)
+	}
+}
+
 // TestLoginAtOtherSpellingOfHost: Caddy responds with 200 for a host that it does not know.
 func TestLoginAtOtherSpellingOfHost(t *testing.T) {
 	t.Parallel()

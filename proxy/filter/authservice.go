@@ -224,6 +224,10 @@ func (a *authService) askMembers(x *Exchange, req *fasthttp.Request, res *fastht
 		if c, err = a.clientFor(e, x.Request.Host, members.View.Hosts()); err != nil {
 			continue
 		}
+		if e.NoKeepAlive {
+			req.SetConnectionClose()
+			req.Header.Set("Connection", "close") // a question has no special headers
+		}
 		e.BeginRequest()
 		err = a.send(c, req, res, until)
 		if e.EndRequest(); err == nil {
