@@ -210,12 +210,14 @@ func parseForwarded(b []byte) (netip.Addr, bool) {
 		ap, err := netip.ParseAddrPort(s)
 		return ap.Addr().Unmap().WithZone(""), err == nil
 	}
-	if colon := strings.LastIndexByte(s, ':'); colon > 0 && (strings.Contains(s[:colon], ".") || isLongPort(s[colon+1:])) { // some write an address and its port without brackets
+	if colon := strings.LastIndexByte(s, ':'); colon > 0 && (strings.Contains(s[:colon], ".") || endsInPort(s, s[colon+1:])) { // some write an address and its port without brackets
 		s = s[:colon]
 	}
 	a, err := netip.ParseAddr(s)
 	return a.Unmap().WithZone(""), err == nil
 }
 
-// isLongPort reports whether the end of an IPv6 address has five digits, which is too long for a part of it.
-func isLongPort(s string) bool { return len(s) == 5 && strings.Trim(s, "0123456789") == "" }
+// endsInPort reports whether the last group of an IPv6 address cannot belong to it: it has five digits, or is the ninth.
+func endsInPort(s, last string) bool {
+	return strings.Trim(last, "0123456789") == "" && (len(last) == 5 || last != "" && strings.Count(s, ":") == 8 && !strings.Contains(s, "::"))
+}
