@@ -73,7 +73,7 @@ type ClusterConfig struct {
 	// HTTP version that members speak; `h2` is HTTP/2, which [gRPC](https.md#grpc) needs. If a firewall silently forgets such a connection, its requests wait for about 20 s.
 	// With `h2`, a response gets 64 KiB for each round trip, so about 1 MB/s from a member that is 50 ms away. Many requests share a connection, so use `http/1.1` for Tomcat:
 	// it runs only 20 of them at once (`maxConcurrentStreamExecution`), and ends all if some clients leave (`overheadResetFactor`). Prefer it for Node too, which refuses other requests while a large response waits (`maxSessionMemory`), and cannot exit for about a minute while a connection is idle. WebSocket to a member with only HTTP/2 needs RFC 8441.
-	// A stream that the only member refuses is sent again for up to a minute, whatever `retry` says. Jetway adds no gRPC status to a response that ends without one. With `h2`, an early response of a megabyte stalls a client that reads only after its upload
+	// A stream that the only member refuses is sent again for up to a minute, whatever `retry` says. Jetway adds no gRPC status to a response that ends without one, and drops metadata called `expect` or `trailer`. With `h2`, an early response of a megabyte stalls a client that reads only after its upload
 	MemberProtocol MemberProtocol `key:"member_protocol" words:"http/1.1,h2" default:"http/1.1"`
 	// TLS between Jetway and members; this does not switch it on, see `member_scheme`; a `unix:` member gets it only with `member_scheme: https`. A new certificate counts at once, even if it is not valid yet.
 	// Services that share a domain share its health, so a wrong CA in one ejects members for all

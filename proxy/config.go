@@ -152,9 +152,9 @@ type Timeouts struct {
 	// without progress of a response body; a client must read about 200 KiB in this time, or it counts as gone. For an HTTP/2 client that stops reading its socket, only the value of `loadbalancer` counts. A requested key update of TLS 1.3
 	// breaks a connection to which Jetway has written nothing for this long, or for a minute at a member
 	ResponseIdle time.Duration `key:"response_idle" default:"5m"`
-	// for the whole request, but not for a WebSocket; the access log shows its end like a timeout of the member, or as 429 `over_share` in the queue of fair sharing; a wait for another request's response in the cache can outlast it
+	// for the whole request, but not for a WebSocket; the access log shows its end like a timeout of the member, as `body_timeout` during an upload, or as 429 `over_share` in the queue of fair sharing; a wait for another request's response in the cache can outlast it
 	Total time.Duration `key:"total"`
-	// upgraded connection (WebSocket) or gRPC call without data, or of which one side reads nothing; data in the kernel's buffers counts
+	// upgraded connection (WebSocket) or gRPC call without data, or of which one side reads nothing, except that `response_idle` counts for a gRPC client; data in the kernel's buffers counts
 	// as sent; once a WebSocket client has ended its stream, at most twice `header`. The access log does not say why a WebSocket has ended; if a
 	// member answers one of HTTP/2 with 2xx, the client gets 502, but log and bill have 2xx. A gRPC call waits at least `response_header` for its headers,
 	// and an idle one whose client can still send ends with `body_timeout`. Whenever Jetway ends a WebSocket, it sends no close frame

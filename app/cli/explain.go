@@ -43,9 +43,9 @@ without the new domain of a cutover.
 Under a filter, "it responds" means that Jetway responds itself. The result lacks
 the target of a redirect to HTTPS, the Retry-After of a login service, and any
 wait for a connection to a member. It names HSTS also for a host that gets none
-because it has no certificate yet. It gives no cause if the sub_domain of a rule
-refuses the client. It shows neither a cost, nor a quota that limits.dry_run
-lets a request exceed.
+because it has no certificate yet. If the sub_domain of a rule refuses the
+client, it gives no cause, and calls the usual sub-domain restricted. It shows
+neither a cost, nor a quota that limits.dry_run lets a request exceed.
 
 The running Jetway decides as for a real request. With --offline the decision
 uses only the configuration file: it knows only static members and does not

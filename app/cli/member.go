@@ -41,8 +41,9 @@ func memberCommand() *cobra.Command {
 		SuggestFor: []string{"agent"},
 		Short:      "Announce an application to the load balancers",
 		Long: `Announces an application to the load balancers. Run it beside the application.
-On SIGTERM or SIGINT it announces the member as draining, waits for the requests
-in flight (--drain-wait) and leaves. A second signal ends it immediately.
+On SIGTERM or SIGINT it announces the member as draining, waits for --drain-wait,
+however long requests take, and leaves within a few more seconds. A second signal
+ends it immediately.
 
 With --check, it announces the application only when it is healthy, and
 announces it as draining while it is not. To drain the member yourself, create

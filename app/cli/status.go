@@ -32,6 +32,7 @@ names the command that shows more. Warnings follow below the state. Without the
 section standby, it does not name a former peer that has stopped before it could
 hand over its usage, tenants and orders; only "jetway usage" does.
 
+A domain can count as failing for ten more seconds after it has a member again.
 Times without a zone are local. An expired certificate can be named twice.
 So can a peer that has been away since the start: by its address and by its name.`,
 		Example: `  jetway status

@@ -30,7 +30,7 @@ type configFile struct {
 // level above.
 type block struct {
 	// the servers, as `host:port`, `https://host:port` or `unix:/path`; those of a service are the domain with its name; not allowed in
-	// defaults; for weights and other sources, see [members](membership.md). Link-local IPv6 addresses do not work, because no key takes a zone; `[::ffff:10.0.0.1]` is another member than `10.0.0.1`. Kept connections stay when a socket or a link to it is replaced, until the old server closes them; `member_keep_alive: false` avoids this. All after `unix:` is the file's name, also the `:/api/` of nginx. Checks and TLS call a socket `localhost`, `health.port` is then on 127.0.0.1, and redirects to `localhost` are not corrected
+	// defaults; for weights and other sources, see [members](membership.md). Link-local IPv6 addresses do not work, because no key takes a zone; `[::ffff:10.0.0.1]` is another member than `10.0.0.1`. Kept connections stay when a socket or a link to it is replaced, until the old server closes them; `member_keep_alive: false` avoids this. All after `unix:` is the file's name, also the `:/api/` of nginx. Checks, TLS and `explain` call a socket `localhost`, `health.port` is then on 127.0.0.1, and redirects to `localhost` are not corrected
 	Members []string               `key:"members,optional" is:"member" want:"host:port; a member with weight, backup or zone belongs in membership.static"`
 	Cluster balancer.ClusterConfig `key:",inline"`
 	Filters filter.Config          `key:",inline" after:"redirect"`
