@@ -98,7 +98,11 @@ func (k *Keeper) keepSightings() {
 // noteSightings saves what has changed since the last call. The caller holds configuring.
 func (k *Keeper) noteSightings(undoes bool) {
 	var changed []store.Record
-	for _, r := range k.all() {
+	all := k.all()
+	for _, r := range all {
+		all = append(all, k.dropped(&r)...)
+	}
+	for _, r := range all {
 		for domain := range r.Replaced {
 			s, isNew := k.sight(&r, domain, undoes)
 			if !isNew {
@@ -153,6 +157,9 @@ func (k *Keeper) useSighting(_, stored store.Record, _ store.Origin) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	had, lagged := k.hasEndedLocked(s.resultID), k.lagsLocked(s.resultID)
+	if s.Node == k.Node {
+		k.lastSighted[stored.Key] = s.resultID
+	}
 	if k.sightings[s.resultID] == nil {
 		k.sightings[s.resultID] = map[string]sighting{}
 	}
@@ -218,22 +225,7 @@ func (k *Keeper) routedResultsLocked(r *Record) map[string]string {
 		_, stays := k.Members[serving]
 		return stays && k.hasEndedLocked(resultOf(r, domain))
 	})
-	for of := range k.sightings { // the next release has dropped it while this load balancer was away
-		if r.Replaced[of.Domain] == "" && k.lagsLocked(of) && k.sightingTable.Get(k.sightingKey(r.Service, of.Domain)).IsOn() {
-			if results == nil {
-				results = map[string]string{}
-			}
-			results[of.Domain] = of.Serving
-		}
-	}
 	return results
-}
-
-// lagsLocked reports whether a peer has followed a result with other members, while nothing has changed here since it counted.
-func (k *Keeper) lagsLocked(of resultID) bool {
-	own, isKnown := k.sightings[of][k.Node]
-	return isKnown && own.FollowedAt == 0 && own.Old == k.Members[of.Domain] && own.New == k.Members[of.Serving] &&
-		slices.ContainsFunc(slices.Collect(maps.Values(k.sightings[of])), sighting.hasMovedMembers)
 }
 
 // checkResultsStay refuses a new release that drops a result, if that would bring the old version back here.

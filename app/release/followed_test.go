@@ -182,8 +182,19 @@ func TestEndOfFinishedRelease(t *testing.T) {
 			p.restart("b", duringRelease)
 			p.expect("b", "v2")
 		}
-		p.reload("b", nextRelease)
+		p.reload("b", Members{"blue": "v1", "green": "v2 v2b"})
+		p.expect("b", "v2 v2b")
+		if got := fmt.Sprint(p.keeper("b").Warnings()); !strings.Contains(got, "only at this load balancer, green still serves") {
+			p.t.Error(got)
+		}
+		p.restart("b", nextRelease)
 		p.expect("b", "v2")
+		p.reload("a", duringRelease) // the operator wants the first version back
+		p.reload("b", duringRelease)
+		p.expect("a", "v1")
+		p.expect("b", "v1")
+		p.restart("b", duringRelease)
+		p.expect("b", "v1")
 	})
 	for name, file := range map[string]Members{"later": nextRelease, "earlier": {"blue": "v0", "green": "v1"}} {
 		f("a peer with a "+name+" file hears of the finish before the notes", func(p *pair) {

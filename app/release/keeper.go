@@ -129,15 +129,17 @@ type Keeper struct {
 	mu        sync.Mutex // guards Members and all below, and keeps the records in step with the Router
 	records   map[string]Record
 	sightings map[resultID]map[string]sighting // by node
-	finishes  map[string]lastFinish
-	routedAt  time.Time
-	progress  map[string]Progress
+	// lastSighted has the results of this load balancer's stored sightings, by their keys.
+	lastSighted map[string]resultID
+	finishes    map[string]lastFinish
+	routedAt    time.Time
+	progress    map[string]Progress
 }
 
 // New adds the kind to the store. The caller shares Reports.
 func New(o Options) *Keeper {
 	k := &Keeper{Options: o, changed: make(chan struct{}, 1), startedAt: time.Now(), records: map[string]Record{}, sightings: map[resultID]map[string]sighting{},
-		finishes: map[string]lastFinish{}}
+		lastSighted: map[string]resultID{}, finishes: map[string]lastFinish{}}
 	k.sightingTable = o.Store.Table(store.Kind{Name: sightingKind, Reach: store.OneSite, Changed: k.useSighting})
 	k.finishTable = o.Store.Table(store.Kind{Name: finishKind, Reach: store.OneSite, GoesFirst: true, Changed: k.useFinish})
 	k.Table = o.Store.Table(store.Kind{Name: KindName, Reach: store.OneSite, Merge: merge, Check: k.checkProposal, Settled: k.agrees,
@@ -335,7 +337,11 @@ func (k *Keeper) useLocked(stored store.Record) {
 func (k *Keeper) routeLocked() {
 	var all []balancer.Release
 	for _, r := range k.records {
-		r.Replaced = k.routedResultsLocked(&r)
+		results := map[string]string{}
+		for _, with := range append(k.droppedLocked(&r), r) {
+			maps.Copy(results, k.routedResultsLocked(&with))
+		}
+		r.Replaced = results
 		all = append(all, r.Release)
 	}
 	k.routedAt = time.Now()

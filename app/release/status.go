@@ -119,8 +119,9 @@ func (k *Keeper) Statuses() []Status {
 }
 
 func (k *Keeper) status(r Record) Status {
+	dropped := k.droppedNotes(&r)
 	r.Replaced = k.Results(&r)
-	s := Status{Record: r, Services: k.servicesOf(&r), Percent: r.Percent(), Notes: append(k.replacedNotes(&r), k.leftBehindNotes(&r)...)}
+	s := Status{Record: r, Services: k.servicesOf(&r), Percent: r.Percent(), Notes: slices.Concat(dropped, k.replacedNotes(&r), k.leftBehindNotes(&r))}
 	if r.State == balancer.Running && len(r.Steps) > 0 && (r.nextStep() > 0 || s.Percent == 100) {
 		s.NextAt = new(r.Stages[len(r.Stages)-1].Since.Add(seconds(r.Every)))
 	}
