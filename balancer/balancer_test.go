@@ -394,7 +394,7 @@ func TestCandidatesOfKeepHTTPS(t *testing.T) {
 	table := newRouter(t, example(t), both, member("jet", "j1", 8002)).Table()
 	f := func(domain string, https bool, want string) {
 		t.Helper()
-		if got := table.CandidatesOf(ClusterID{Domain: domain, SubDomain: "worker"}, https).View.Endpoints()[0].Port(); got != want {
+		if got := table.CandidatesOf(ClusterID{Domain: domain, SubDomain: "worker"}, https, 0).View.Endpoints()[0].Port(); got != want {
 			t.Errorf("%s with https %v: port %s, want %s", domain, https, got, want)
 		}
 	}

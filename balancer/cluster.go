@@ -123,6 +123,7 @@ func (c *Cluster) countEnd(status int) {
 type ListenerView struct {
 	publicPort   uint16
 	tls          bool
+	rank         uint8 // the lowest checkRank of its members
 	config       *ClusterConfig
 	state        *ClusterState
 	zones        *zoneViews // nil: the zone of a member does not matter
@@ -205,8 +206,12 @@ func (c *Cluster) addView(l Listener, r *Router) {
 			continue
 		}
 		e := u.endpointLocked(endpointKind{port, tls, c.Config.MemberProtocol == MemberHTTP2, c.Config.NoKeepAlive, c.Config.MemberTLS}, r.opts.NewConnPool)
-		if rank := checkRank(isAllowed, u.Member(), port); rank > c.checkRanks[k] {
+		rank := checkRank(isAllowed, u.Member(), port)
+		if rank > c.checkRanks[k] {
 			c.checkAt[k], c.checkRanks[k] = e, rank
+		}
+		if len(v.slots) == 0 || rank < v.rank {
+			v.rank = rank
 		}
 		v.slots = append(v.slots, memberSlot{u.loadState, u.subDomainMask(c.Config.Key.SubDomain), 1 / float64(u.Weight()), e})
 	}

@@ -34,11 +34,22 @@ func (d *RoutingDecision) TotalTimeout(inherited time.Duration) (longest time.Du
 }
 
 // CandidatesOf returns the members of a cluster, for a request of Jetway itself. Their View is nil if there are none.
-// The request has the secrets of a client, so if that one uses HTTPS, the ports for such clients come first.
-func (t *Table) CandidatesOf(id ClusterID, https bool) (members Candidates) {
+// The request has the secrets of a client, so if that one uses HTTPS, the ports for such clients come first. A mapped
+// port can have another program, so the ports of health checks come next, and then those of the client's public port.
+func (t *Table) CandidatesOf(id ClusterID, https bool, publicPort uint16) (members Candidates) {
+	rankOf := func(v *ListenerView) int {
+		rank := 2 * int(v.rank)
+		if https && v.tls {
+			rank += 100
+		}
+		if v.publicPort == publicPort {
+			rank++
+		}
+		return rank
+	}
 	c := t.byKey[id]
 	for i := 0; c != nil && i < c.currentViews; i++ {
-		if v := &c.views[i]; len(v.slots) > 0 && (members.View == nil || https && v.tls && !members.View.tls) {
+		if v := &c.views[i]; len(v.slots) > 0 && (members.View == nil || rankOf(v) > rankOf(members.View)) {
 			members.View = v
 		}
 	}

@@ -205,7 +205,7 @@ func (a *authService) askMembers(x *Exchange, req *fasthttp.Request, res *fastht
 		if newest.HasCluster(a.cluster) {
 			table = newest
 		}
-		members := table.CandidatesOf(a.cluster, x.HTTPS)
+		members := table.CandidatesOf(a.cluster, x.HTTPS, x.PublicPort)
 		if members.View == nil {
 			break
 		}

@@ -23,7 +23,8 @@ type ForwardAuth struct {
 	// the address that Jetway asks with GET; 2xx lets the request pass. Unlike those of members, malformed responses are not corrected, and a second one can pass for the next. The system resolves its name, so `timeout` must be longer
 	// than that of resolv.conf, or a silent first name server fails new connections. Four headers repeat the client's URL, so a service that allows 16 KiB refuses one of 4 KiB
 	URL string `key:"url,optional" is:"URL" query:"named"`
-	// in place of `url`: a domain whose members Jetway asks, with its health checks and retries. They get the client's `Host`, which can be any own host or name below a wildcard.
+	// in place of `url`: a domain of which Jetway asks up to three members. Its health checks, weights and keys for connections count, but not its `affinity`, `retry`, `timeouts`, limits, guards or filters,
+	// and only a failed connection counts against a member. Jetway prefers ports that are not mapped. They get the client's `Host`, which can be any own host or name below a wildcard.
 	// They must not answer an unknown one with 2xx, as Caddy does if its site has a name
 	Domain string `key:"domain,optional" is:"name"`
 	// with `domain`: its sub-domain
