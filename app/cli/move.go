@@ -30,7 +30,7 @@ move in each service.
 Afterwards, change the configuration or the directory, so that it says the same.
 The move ends when both are done; until then, it outranks a later plan. It goes
 to the domain that you name, even if a finished release has replaced that.
-With peers, run the command on one of them,
+With peers, run the command on one of them, whose files decide the old domain,
 but look at the list on each, because it counts only the requests there.
 Those that an allow_from refuses can count for the wrong domain.
 A move, cutover or release needs a member that is up, but does not check that it

@@ -114,3 +114,21 @@ func TestSecondMoveEndsAtItsPlace(t *testing.T) {
 	f("jetway move acme --to a --service web", "web: a b c", "api: api a")
 	f("jetway move acme --to b --service api && jetway move acme --to a --service web", "web: a b c", "api: b c")
 }
+
+// TestMoveWaitsForPeerWithoutItsDomain: that one needs it as soon as it gets the domain.
+func TestMoveWaitsForPeerWithoutItsDomain(t *testing.T) {
+	m := balancer.Move{Tenant: "acme", ID: 1, From: "web", To: "cell", Begun: true}
+	for file, hasTarget := range map[string]bool{"web: cell web": true, "web: web": false} {
+		e, _ := withDeletions(t, &slowDirectory{})
+		e.Router.Configure(routingWith(onlyAcme, file))
+		for _, atAsker := range []bool{true, false} {
+			if got := moves().Records(e).Settled(store.Record{Key: m.Key(), Value: encode(endingMove{m, atAsker})}); got != (atAsker == hasTarget) {
+				t.Errorf("%q agrees: %v, and the one that asks has the domain: %v", file, got, atAsker)
+			}
+		}
+		e.Router.SetMove(m, true)
+		if got := fmt.Sprint(moves().Warnings(e)); strings.Contains(got, "there is no domain cell") == hasTarget {
+			t.Errorf("%q warns %s", file, got)
+		}
+	}
+}

@@ -67,8 +67,8 @@ func moves() Kind {
 					return nil
 				},
 				Settled: func(r store.Record) bool {
-					m, on := decode[balancer.Move](r)
-					return on && isMoveOver(e.Router.Table(), &m)
+					q, on := decode[endingMove](r)
+					return on && q.isOverAt(e.Router.Table())
 				},
 				Changed: func(_, r store.Record, _ store.Origin) {
 					m, on := decode[balancer.Move](r)
@@ -87,9 +87,19 @@ func moves() Kind {
 			for _, c := range e.Router.Table().Clusters() {
 				exists[c.Config.Service] = true
 			}
+			known := map[[2]string]bool{}
+			hasDomain := func(service, domain string) bool { // many moves have the same
+				key := [2]string{service, domain}
+				if _, isKnown := known[key]; !isKnown {
+					known[key] = e.Router.Table().HasDomain(service, domain)
+				}
+				return known[key]
+			}
 			e.Router.EachMove(func(m *balancer.Move) {
 				if !exists[m.Service] && len(list) < 10 {
 					list = append(list, problem.TenantConflict.Sayf("the move of tenant %s to %s does not count here, because service %s does not exist; if it has another name now, move the tenant again", m.Tenant, m.To, m.Service).OfTenant(m.Tenant))
+				} else if len(list) < 10 && !hasDomain(m.Service, m.To) {
+					list = append(list, problem.TenantConflict.Sayf("the move of tenant %s does not count here, because there is no domain %s; give all load balancers the same configuration", m.Tenant, m.To).OfTenant(m.Tenant))
 				}
 			})
 			return list
@@ -232,6 +242,17 @@ func (e *Env) beginMoves(keys []string, tell func()) {
 
 func isMoveOver(t *balancer.Table, m *balancer.Move) bool { return t.IsComplete(m) || t.IsReplaced(m) }
 
+// endingMove asks whether a move can end. It has nothing to do at a load balancer that lacks its new domain, but will when
+// that one has got the configuration of the others. So all must have this domain, or none.
+type endingMove struct {
+	balancer.Move
+	HasTarget bool `json:"has_target"` // at the one that asks
+}
+
+func (q *endingMove) isOverAt(t *balancer.Table) bool {
+	return q.HasTarget == t.HasDomain(q.Service, q.To) && isMoveOver(t, &q.Move)
+}
+
 // settleMax is how many moves one question has.
 const settleMax = 2000
 
@@ -240,10 +261,14 @@ func (e *Env) endMoves(ctx context.Context) {
 	defer e.Store.BeginSettling()()
 	e.Router.FindRenamedMovers()
 	var complete []store.Record
-	t := e.Router.Table()
+	t, stored := e.Router.Table(), map[string]store.Record{}
 	e.Router.EachMove(func(m *balancer.Move) {
 		if isMoveOver(t, m) {
-			complete = append(complete, e.Table(Moves).Get(m.Key()))
+			r := e.Table(Moves).Get(m.Key())
+			if own, on := decode[balancer.Move](r); on {
+				stored[r.Key], r.Value = r, encode(endingMove{own, t.HasDomain(own.Service, own.To)})
+				complete = append(complete, r)
+			}
 		}
 	})
 	for some := range slices.Chunk(complete, settleMax) {
@@ -252,7 +277,7 @@ func (e *Env) endMoves(ctx context.Context) {
 			return // they stay until all answer
 		}
 		for _, r := range agreed {
-			e.Table(Moves).Follow(r.Key, r, store.Record{Version: store.Version{Step: max(r.Step+1, lastStep)}, Ended: true})
+			e.Table(Moves).Follow(r.Key, stored[r.Key], store.Record{Version: store.Version{Step: max(r.Step+1, lastStep)}, Ended: true})
 		}
 	}
 }
