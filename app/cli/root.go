@@ -164,6 +164,7 @@ func refuseUnknownHelp(root *cobra.Command) {
 func refuseUnknownShell(root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	c, _, _ := root.Find([]string{"completion"})
+	c.Long += "Commands are completed only before the first flag.\n"
 	c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() } // only a command that runs checks its arguments
 	markUsageErrors(c)
 }

@@ -139,7 +139,8 @@ the tenant as it does for a request.
 No note says that figures are missing if a peer has another ID for the name, or has
 been away since the start. The amounts of a quota are all shown as the tenant's
 own, even if some are those of its plan. The times of paths have only the
-handshake of a WebSocket.`,
+handshake of a WebSocket. An operator's state hides that of the directory, here
+and in "jetway explain", although both count.`,
 		Example: "  jetway tenants show acme.com",
 		Args:    requireTenantName,
 	}, func(args []string) string { return tenantPath(args[0]) }, func(c *cobra.Command, v *admin.TenantView) error {

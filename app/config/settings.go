@@ -52,7 +52,7 @@ func (d *decoder) checkRuleOfTenants(c *Config, r *filter.Rule, users []*cluster
 	if len(r.Route.OpenWhen) == 0 {
 		return
 	}
-	if m.Path+m.Folder()+m.Regex == "" && len(m.Methods)+len(m.Plans) == 0 || m.Regex != "" && !strings.HasPrefix(m.Regex, "^/") {
+	if m.Path+m.Folder()+m.Regex == "" && len(m.Methods)+len(m.Plans) == 0 || m.Regex != "" && !strings.HasPrefix(m.Regex, "^/") && !beginsWithOptionalFolder(m.Regex) {
 		d.warn(d.at(r), "clients can meet the conditions of this rule anywhere, so open_when opens the whole host", "path, path_prefix, or a path_regex that begins with ^/")
 	}
 	if slices.ContainsFunc(users, func(cl *clusterAt) bool { return rewritesToAnyPath(r, cl) }) {
@@ -156,4 +156,10 @@ func appendJSON(b []byte, n *yaml.Node, depth int) []byte {
 		b = appendJSON(b, child, depth+1)
 	}
 	return append(b, signs[3])
+}
+
+// beginsWithOptionalFolder reports whether a regular expression begins like ^(/t/[^/]+)?/, which anchors it as ^/ does.
+func beginsWithOptionalFolder(regex string) bool {
+	group, _, isOptional := strings.Cut(regex, ")?/")
+	return isOptional && strings.HasPrefix(group, "^(/") && !strings.ContainsAny(group, ".|")
 }
