@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 )
@@ -81,6 +82,21 @@ func TestQueryReplacesNoRewrite(t *testing.T) {
   open: {hosts: [open.test], domains: {third: {}}, rules: [` + rewrite + `]}`})
 	s.wantStatuses(map[string]string{"/status?q=admin": "200", "/status?p=st%61tus": "200", "/status?p=admin": "400", "/status?+p=admin": "400",
 		"guarded.test/items?p=items": "200", "guarded.test/items?p=admin": "400", "open.test/items?p=other": "200"})
+}
+
+// TestGroupKeepsNameWithSemicolon: without it, a DELETE of that file would be for its folder.
+func TestGroupKeepsNameWithSemicolon(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{app: func(w http.ResponseWriter, r *http.Request) { w.Header().Set("X-Got", "<"+r.RequestURI+">") },
+		services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path_regex: '^/files/(.*)$', url_rewrite: {replace_full_path: /store/$1}},
+    {path_regex: '^/last(/|$)(.*)', url_rewrite: {replace_full_path: /store/$2}}, {path_regex: '^/both(/|$)(.*)', url_rewrite: {replace_full_path: /store$1$2}},
+    {path_regex: '^/slash(/.*)', url_rewrite: {replace_full_path: /store$1}}, {path_regex: '^/user(/(\w+))/x', url_rewrite: {replace_full_path: /$2$1}}]}`})
+	s.want("GET /user/;other/ann/x", "X-Got: </ann/ann>")
+	for _, folder := range []string{"files", "last", "both", "slash"} {
+		for _, rest := range []string{";notes", ";old/keep.txt", ";a/;b", ";a/", "a/;b", "a;b", ""} {
+			s.want("GET /"+folder+"/"+rest, "X-Got: </store/"+rest+">")
+		}
+	}
 }
 
 // TestGuardReadsAnyPath: for Express and Rails, a last slash means nothing. For nginx and Apache, a semicolon is a part of the name.

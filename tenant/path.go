@@ -127,15 +127,16 @@ func AppendNormalPath(b, path []byte) []byte {
 }
 
 // SentPart returns the part of a path that has become the bytes from begin to end in AppendNormalPath. An encoded slash
-// is never cut, and the parameters of the last segment belong to the end.
+// is never cut, and the parameters of the last segment belong to the end. A segment that has only parameters, such as
+// the file ";notes", belongs to a part that follows its slash and reaches the end, even if that is empty.
 func SentPart(path []byte, begin, end int) []byte {
-	if begin >= end {
+	if begin < 0 {
 		return nil
 	}
 	if isPlainPath(path) {
 		return path[begin:end]
 	}
-	from, to, n := len(path), 0, 0
+	from, fromIfLast, to, n := len(path), len(path), 0, 0
 	take := func(at, width, normal int) {
 		if n >= begin && n < end {
 			from, to = min(from, at), at+width
@@ -144,9 +145,19 @@ func SentPart(path []byte, begin, end int) []byte {
 	}
 	for rest := path; len(rest) > 0; {
 		var segment []byte
+		slash := len(path) - len(rest)
 		segment, rest = nextSegment(rest)
 		at := bytes.LastIndexByte(path[:len(path)-len(rest)], '/')
-		take(at, 1, 1)
+		if at < slash || bytes.IndexByte(path[slash:at], ';') < 0 {
+			slash = at
+		}
+		if n == begin || n+1 == begin {
+			fromIfLast = slash + begin - n
+		}
+		if n == begin && n+1 < end {
+			slash = at
+		}
+		take(slash, 1, 1)
 		for at++; len(segment) > 0; {
 			c, w := unescapeByte(segment)
 			if c == '/' {
@@ -158,7 +169,7 @@ func SentPart(path []byte, begin, end int) []byte {
 		}
 	}
 	if end == n {
-		to = len(path)
+		from, to = min(from, fromIfLast), len(path)
 	}
 	return path[min(from, to):to]
 }

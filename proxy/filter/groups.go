@@ -71,9 +71,14 @@ func (x *Exchange) withGroups(path, query string) (_, _ string) {
 	groups := x.groups()
 	fill := func(text string, write func(*strings.Builder, []byte)) string {
 		var b strings.Builder
+		var before []byte
 		for i := 0; i < len(text); i++ {
 			if n := groupAt(text, i); n > 0 {
-				write(&b, groups[n])
+				// In (/)(.*), both groups can end with the last parameters.
+				if isRepeat := bytes.HasPrefix(groups[n], []byte(";")) && len(before) > len(groups[n]) && bytes.HasSuffix(before, groups[n]); !isRepeat {
+					write(&b, groups[n])
+				}
+				before = groups[n]
 				i++
 			} else {
 				b.WriteByte(text[i])
