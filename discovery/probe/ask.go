@@ -61,9 +61,12 @@ func (p *Prober) probeAll(ctx context.Context, j *job, t *balancer.CheckTarget, 
 // sends a request and waits for a response.
 func (p *Prober) probe(ctx context.Context, j *job, t *balancer.CheckTarget, sendRequest bool) (_ balancer.CheckResult, ran bool) {
 	// OPTIONS * is about the server, not about a resource (RFC 9110, 9.3.7), so it has no side effects. But some servers hang up on it.
+	// Python's websockets hangs up on all but GET.
 	r, ran := p.probeWith(ctx, j, t, sendRequest, "OPTIONS *")
-	if t.Health.Type == balancer.CheckTCP && r.HungUp && !r.NoResponse {
-		return p.probeWith(ctx, j, t, sendRequest, "HEAD /")
+	for _, request := range [...]string{"HEAD /", "GET /"} {
+		if t.Health.Type == balancer.CheckTCP && r.HungUp && !r.NoResponse {
+			r, ran = p.probeWith(ctx, j, t, sendRequest, request)
+		}
 	}
 	return r, ran
 }

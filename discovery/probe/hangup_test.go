@@ -40,7 +40,7 @@ func TestHangingUpOnOptions(t *testing.T) {
 	t.Parallel()
 	for _, isDead := range []bool{true, false} {
 		member := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			if isDead || r.Method == http.MethodOptions {
+			if isDead || r.Method != http.MethodGet {
 				panic(http.ErrAbortHandler)
 			}
 		}))
