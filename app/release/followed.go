@@ -127,7 +127,7 @@ func (k *Keeper) sight(r *Record, domain string, undoes bool) (s sighting, isNew
 	last, isKnown := k.sightings[s.resultID][k.Node]
 	s.Old, s.New, s.Replacements, s.Assumed = k.Members[domain], k.Members[s.Serving], last.Replacements, last.Assumed
 	s.IsLate = last.IsLate || !isKnown && (k.startedAt.After(r.Changed) || time.Since(r.Changed) > lateAfter)
-	hasEnded := k.hasEndedLocked(s.resultID)
+	hasEnded := k.isOverLocked(r, domain)
 	switch {
 	case serves && (!hasEnded || undoes && isKnown && s.Old == last.Old && s.New == last.New):
 		if k.doubtLocked(s.resultID, k.Members) == "" {
@@ -196,7 +196,7 @@ func (k *Keeper) Results(r *Record) map[string]string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	results := maps.Clone(r.Replaced)
-	maps.DeleteFunc(results, func(domain, _ string) bool { return k.hasEndedLocked(resultOf(r, domain)) })
+	maps.DeleteFunc(results, func(domain, _ string) bool { return k.isOverLocked(r, domain) })
 	return results
 }
 
@@ -223,7 +223,7 @@ func (k *Keeper) routedResultsLocked(r *Record) map[string]string {
 	results := maps.Clone(r.Replaced)
 	maps.DeleteFunc(results, func(domain, serving string) bool {
 		_, stays := k.Members[serving]
-		return stays && k.hasEndedLocked(resultOf(r, domain))
+		return stays && k.isOverLocked(r, domain)
 	})
 	return results
 }

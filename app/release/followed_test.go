@@ -196,6 +196,20 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		p.restart("b", duringRelease)
 		p.expect("b", "v1")
 	})
+	f("a peer is away for the next start, and returns with a still later file", func(p *pair) {
+		later := Members{"blue": "v2b", "green": "v3"}
+		p.reload("b", duringRelease)
+		p.Crash(p.hosts["b"])
+		p.reload("a", nextRelease)
+		if err := startRelease(p.t, 0.01)(p.keeper("a")); err != nil {
+			p.t.Fatal(err)
+		}
+		p.reload("a", later)
+		p.restart("b", later)
+		p.expect("b", "v2b")
+		p.reload("b", duringRelease)
+		p.expect("b", "v1")
+	})
 	for name, file := range map[string]Members{"later": nextRelease, "earlier": {"blue": "v0", "green": "v1"}} {
 		f("a peer with a "+name+" file hears of the finish before the notes", func(p *pair) {
 			p.Crash(p.hosts["b"])

@@ -62,6 +62,7 @@ type Record struct {
 	Unused []string `json:"unused_sub_domains,omitempty"`
 
 	stored    store.Record // that it was read from
+	isDropped bool         // the stored record lacks these results, see lagging.go
 	resultsOf int64        // see lastFinish.ResultsOf; 0: Replaced is its own
 }
 

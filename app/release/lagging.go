@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // The next release can begin while a load balancer is away, and then drops the result of the last one from the record. If that
@@ -20,11 +21,21 @@ func (k *Keeper) droppedLocked(r *Record) (all []Record) {
 	for key, of := range k.lastSighted {
 		if key == k.sightingKey(r.Service, of.Domain) && r.Replaced[of.Domain] == "" && k.lagsLocked(of) {
 			with := *r
-			with.Replaced, with.resultsOf = map[string]string{of.Domain: of.Serving}, of.Began
+			with.Replaced, with.resultsOf, with.isDropped = map[string]string{of.Domain: of.Serving}, of.Began, true
 			all = append(all, with)
 		}
 	}
 	return all
+}
+
+// isOverLocked is hasEndedLocked for a result of this record. The configuration can be several releases after a dropped one, so
+// that counts only with members of both its versions.
+func (k *Keeper) isOverLocked(r *Record, domain string) bool {
+	of := resultOf(r, domain)
+	hasBoth := func(p replacement) bool {
+		return p.hasOld(k.Members) && haveCommon(strings.Fields(k.Members[p.Serving]), without(p.Released, p.Old))
+	}
+	return k.hasEndedLocked(of) || r.isDropped && !slices.ContainsFunc(k.sightings[of][k.Node].Replacements, hasBoth)
 }
 
 func (k *Keeper) dropped(r *Record) []Record {
