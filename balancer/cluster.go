@@ -123,7 +123,7 @@ func (c *Cluster) countEnd(status int) {
 type ListenerView struct {
 	publicPort   uint16
 	tls          bool
-	rank         uint8 // the lowest checkRank of its members
+	isUnmapped   bool // it has all members, at their own ports
 	config       *ClusterConfig
 	state        *ClusterState
 	zones        *zoneViews // nil: the zone of a member does not matter
@@ -198,20 +198,16 @@ func (c *Cluster) addView(l Listener, r *Router) {
 	isAllowed := len(c.Config.Listeners) == 0 || slices.ContainsFunc(r.cfg.Listeners, func(same Listener) bool {
 		return same.PublicPort == l.PublicPort && same.TLS == l.TLS && slices.Contains(c.Config.Listeners, same.Name)
 	})
-	v := ListenerView{publicPort: l.PublicPort, tls: l.TLS, config: c.Config, state: c.State, backups: &c.State.backups,
+	v := ListenerView{publicPort: l.PublicPort, tls: l.TLS, isUnmapped: true, config: c.Config, state: c.State, backups: &c.State.backups,
 		policy: policyNamed(c.Config.Balance), randomSource: r.opts.Random, outages: &r.outages, slots: make([]memberSlot, 0, len(c.Upstreams))}
 	for k, u := range c.Upstreams {
 		port, tls := c.Config.PortFor(u.Member(), l, https)
-		if port == 0 {
+		if v.isUnmapped = v.isUnmapped && port != 0 && (port == u.Member().HTTP || port == u.Member().HTTPS); port == 0 {
 			continue
 		}
 		e := u.endpointLocked(endpointKind{port, tls, c.Config.MemberProtocol == MemberHTTP2, c.Config.NoKeepAlive, c.Config.MemberTLS}, r.opts.NewConnPool)
-		rank := checkRank(isAllowed, u.Member(), port)
-		if rank > c.checkRanks[k] {
+		if rank := checkRank(isAllowed, u.Member(), port); rank > c.checkRanks[k] {
 			c.checkAt[k], c.checkRanks[k] = e, rank
-		}
-		if len(v.slots) == 0 || rank < v.rank {
-			v.rank = rank
 		}
 		v.slots = append(v.slots, memberSlot{u.loadState, u.subDomainMask(c.Config.Key.SubDomain), 1 / float64(u.Weight()), e})
 	}

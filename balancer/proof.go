@@ -35,12 +35,15 @@ func (d *RoutingDecision) TotalTimeout(inherited time.Duration) (longest time.Du
 
 // CandidatesOf returns the members of a cluster, for a request of Jetway itself. Their View is nil if there are none.
 // The request has the secrets of a client, so if that one uses HTTPS, the ports for such clients come first. A mapped
-// port can have another program, so the ports of health checks come next, and then those of the client's public port.
+// port can have another program, so a view without any comes next, and then that of the client's public port.
 func (t *Table) CandidatesOf(id ClusterID, https bool, publicPort uint16) (members Candidates) {
 	rankOf := func(v *ListenerView) int {
-		rank := 2 * int(v.rank)
+		rank := 0
 		if https && v.tls {
-			rank += 100
+			rank += 4
+		}
+		if v.isUnmapped {
+			rank += 2
 		}
 		if v.publicPort == publicPort {
 			rank++
