@@ -47,7 +47,8 @@ type PauseConfig struct {
 	Requests int `key:"requests" default:"1000" max:"100000"`
 	// how long reads, streams and WebSockets can go on before Jetway ends them
 	Drain time.Duration `key:"drain" default:"10s" max:"10m"`
-	// how long a write still counts as in flight after its client has left or it has timed out; a load balancer that leaves the list of peers waits for that, but at most 5 s
+	// how long a write still counts as in flight after its client has left or it has timed out; a load balancer that leaves the list of peers waits for that, but at most 5 s.
+	// After a crash, wait this long yourself if the load balancer has lost its state folder, or if you name it in `--without`
 	Abandoned time.Duration `key:"abandoned" default:"5s" max:"10m"`
 }
 

@@ -43,7 +43,8 @@ The new file replaces the file with which each load balancer was started. If it
 names a tenants file (tenants.directory.file) and this machine has it, that file
 is applied as well. It replaces only the tenants file in use. The same holds for
 the file with API keys. Other files, such as pages, users and certificates, are
-not copied; the command warns if they differ.
+not copied; the command warns if they differ. It does not list guards that the
+file removes; "jetway check --against live" does.
 
 Jetway finds the other load balancers through the one that --admin names. To
 name them yourself, use --also. If one of them cannot be reached, nothing

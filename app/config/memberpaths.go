@@ -367,7 +367,7 @@ func (d *decoder) checkSideDoors(c *Config, clusters []clusterAt) {
 		if none != "[]" && !s.guard.isOfService {
 			place = "in a rule for " + s.public
 		}
-		same := "the same rule or host pattern for this address too"
+		same := "the same rule or host pattern for this address too, whose " + s.key + " can differ"
 		if s.guard.isOfService && s.guard.rule.isNone {
 			same = "the same " + s.key + " here"
 		}

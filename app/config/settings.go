@@ -3,6 +3,7 @@ package config
 import (
 	"encoding/json"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -160,6 +161,5 @@ func appendJSON(b []byte, n *yaml.Node, depth int) []byte {
 
 // beginsWithOptionalFolder reports whether a regular expression begins like ^(/t/[^/]+)?/, which anchors it as ^/ does.
 func beginsWithOptionalFolder(regex string) bool {
-	group, _, isOptional := strings.Cut(regex, ")?/")
-	return isOptional && strings.HasPrefix(group, "^(/") && !strings.ContainsAny(group, ".|")
+	return regexp.MustCompile(`^\^\((/([\w-]+|\[\^/]\+))+\)\?/`).MatchString(regex)
 }

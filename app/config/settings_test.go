@@ -83,7 +83,7 @@ func TestRulesAboutTenantsAreChecked(t *testing.T) {
 	f("", "rules: [{path: /a, open_when: paused}]", "suspended")
 	f("", open+"headers: {X-Pay: a}}]", "opens the whole host")
 	f("", open+"path_regex: billing}]", "opens the whole host")
-	f("", open+`path_regex: "^(/.*)?/billing"}]`, "opens the whole host")
+	f("", open+`path_regex: "^(/[^?]*)?/billing"}]`, "opens the whole host")
 	f("", open+`path_regex: "^(/t/[^/]+)?/billing"}]`, "")
 	f("", open+"path_prefix: /b, url_rewrite: {replace_prefix_match: /}}]", leads)
 	f("", open+"path_regex: '^/b/(.*)', url_rewrite: {replace_full_path: /$1}}]", leads)

@@ -34,12 +34,13 @@ type Rule struct {
 
 // Match is the conditions of a rule.
 type Match struct {
-	// the path is exactly this one. Guard a script with `path_prefix`, because PHP and CGI also run it for `/secret.php/x`
+	// the path is exactly this one. Guard a script with `path_prefix`, because PHP and CGI also run it for `/secret.php/x`. With `%2F` in its `;parameters`, it gets 400.
+	// With or without rules, members get raw UTF-8 in a path or query escaped
 	Path string `key:"path,optional" is:"rule path"`
 	// the path is this one or below it: `/api` matches `/api/items`, but not `/apis`. Unicode is not normalised, and ſ, ẞ and the Kelvin sign
 	// count as letters of their own
 	Prefix string `key:"path_prefix,optional" is:"rule path"`
-	// this regular expression (RE2) matches somewhere in the path, such as `\.php\b`; it sees no `;parameters`, so a group that ends before the path loses its last ones; a path gets 400 if reading
+	// this regular expression (RE2) matches somewhere in the path, such as `\.php\b`; it sees no `;parameters`, so a group that ends before the path loses its last ones, and first segments that begin with `;`; a path gets 400 if reading
 	// `%2F` as a slash changes the result. In a rule that keeps clients out, it has `(?i)`, also for classes; `(?-i)` ends that. Guard an ID with `[^/]+`, because Flask also reads digits of other scripts, which `\d` lacks; an empty ID, as in `/reports//export`, passes
 	Regex string `key:"path_regex,optional" is:"regular expression"`
 	// the tenant has one of these [plans](tenant-settings.md#rules-for-plans); empty: any, or none
@@ -49,7 +50,7 @@ type Match struct {
 	// `NAME: value`; the request has all these headers, with exactly these values; `Host`, `Upgrade` and others that Jetway follows count in each spelling. An own host does not meet the `Host` of its target, so guard a tenant by `plans`.
 	// `X-Tenant-Name` is what a trusted proxy has sent, also in a placeholder, and not the tenant that Jetway finds. `X-Real-IP` is missing beside `X-Forwarded-For`, so use `allow_from`
 	Headers map[string]string `key:"headers,optional" is:"header conditions"`
-	// `NAME: value`; the query has all these parameters, with exactly these values
+	// `NAME: value`; the query has all these parameters, with exactly these values. If this decides about a guard, more than 1,000 parameters get 400 `bad_path`
 	Query map[string]string `key:"query_params,optional" is:"query conditions"`
 	// like `headers`, with a regular expression that matches somewhere in the value. `jetway check` tries a guard for `Host` only on samples, so it can miss that own hosts stay open
 	HeaderRegexes map[string]string `key:"headers_regex,optional" is:"header patterns"`
