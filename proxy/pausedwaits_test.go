@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"jetway/balancer"
 	"jetway/tenant/meter"
 	"jetway/tenant/orders"
 	"jetway/test/harness"
@@ -125,6 +126,26 @@ func TestLateRequestInUpgrade(t *testing.T) {
 		}
 	case <-time.After(harness.ClientTimeout):
 		t.Error("it waits without a limit")
+	}
+}
+
+func TestHeldTimeIsNoLoad(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, pause: {time: 10m}",
+		services: `app: {hosts: ["*.app.test"], autoscale: {driver: {exec: {start: ["true"], stop: ["true"]}}}, domains: {web: {}}}`})
+	s.order(orders.Record{ChangedAt: 1, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Holding}})
+	c := s.dial()
+	c.send("POST acme.app.test/")
+	harness.Eventually(t, "it is held", func() bool { return s.HeldRequests()["acme"] == 1 })
+	resumed := time.Now()
+	s.order(orders.Record{ChangedAt: 2, Pause: orders.Pause{Number: 2, ID: "p"}})
+	if got := c.receive("POST"); got.StatusCode != 200 {
+		t.Fatal(got)
+	}
+	s.awaitIdle()
+	load := balancer.RequestTimeBetween(0, s.router.Table().Clusters()[0].State.LoadTotals(time.Now()).RequestTime)
+	if since := time.Since(resumed); load > since+time.Microsecond {
+		t.Errorf("%s of load within %s", load, since)
 	}
 }
 

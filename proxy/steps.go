@@ -3,6 +3,7 @@ package proxy
 import (
 	"bytes"
 	"net/netip"
+	"time"
 
 	"jetway/tenant"
 	"jetway/tenant/admission"
@@ -173,9 +174,12 @@ func (x *exchange) admit() fault {
 		return tenantLimitReached
 	}
 	x.cluster, x.foreign = r.decision.Cluster, r.isForeign()
-	if x.foreign {
+	switch {
+	case x.foreign:
 		x.cluster.BeginForeign()
-	} else {
+	case x.cluster.Config.Elastic: // an earlier wait, as in a pause, would count all at once, like a burst
+		x.cluster.BeginRequest(time.Now())
+	default:
 		x.cluster.BeginRequest(r.startedAt)
 	}
 	return noFault
