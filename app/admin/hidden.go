@@ -43,6 +43,7 @@ func hideOverviewDetails(r *http.Request, v *Overview, tenants *TenantsOverview)
 		v.Warnings, v.WarningDetails = []string{hiddenText}, []problem.Problem{}
 	}
 	hide(&v.LastReload.Error)
+	hide(&v.LastReload.PendingChange)
 	if v.Gossip != nil {
 		g := *v.Gossip
 		hide(&g.LastError)
@@ -94,7 +95,9 @@ func hideEventDetails(r *http.Request, list []events.Event) {
 			switch value.(type) {
 			case json.Number, bool:
 			default:
-				if !slices.Contains(public, name) && (name != "name" || e.Code != "started") { // in other events, it can be a tenant's host
+				text, _ := value.(string)
+				isSentence := name == "change" && strings.Contains(text, " ")                                // that of a reload names tenants
+				if isSentence || !slices.Contains(public, name) && (name != "name" || e.Code != "started") { // in other events, it can be a tenant's host
 					delete(e.Fields, name)
 				}
 			}

@@ -527,6 +527,16 @@ func TestEventHidesHost(t *testing.T) {
 	}
 }
 
+func TestChangeOfReloadIsHidden(t *testing.T) {
+	t.Parallel()
+	const why = "www.acme.test goes to another service"
+	list, v := []events.Event{{Fields: map[string]any{"change": why}}, {Fields: map[string]any{"change": "drain"}}}, Overview{LastReload: Reload{PendingChange: why}}
+	hideEventDetails(stranger("GET", "/api/v1/events"), list)
+	if hideOverviewDetails(stranger("GET", "/"), &v, &TenantsOverview{}); len(list[0].Fields) != 0 || len(list[1].Fields) != 1 || v.LastReload.PendingChange != hiddenText {
+		t.Errorf("others see %v and %q", list, v.LastReload.PendingChange)
+	}
+}
+
 func TestEventShowsNumbers(t *testing.T) {
 	t.Parallel()
 	var list []events.Event
