@@ -184,6 +184,10 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		}
 		p.reload("b", Members{"blue": "v1", "green": "v2 v2b"})
 		p.expect("b", "v2 v2b")
+		p.reload("b", Members{"blue": "v1", "green": "v2c"})
+		p.expect("b", "v2c")
+		p.reload("b", Members{"blue": "v1b", "green": "v2c"})
+		p.expect("b", "v2c")
 		if got := fmt.Sprint(p.keeper("b").Warnings()); !strings.Contains(got, "only at this load balancer, green still serves") {
 			p.t.Error(got)
 		}

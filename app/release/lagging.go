@@ -29,13 +29,13 @@ func (k *Keeper) droppedLocked(r *Record) (all []Record) {
 }
 
 // isOverLocked is hasEndedLocked for a result of this record. The configuration can be several releases after a dropped one, so
-// that counts only with members of both its versions.
+// that counts only while one of its domains has a member from then.
 func (k *Keeper) isOverLocked(r *Record, domain string) bool {
 	of := resultOf(r, domain)
-	hasBoth := func(p replacement) bool {
-		return p.hasOld(k.Members) && haveCommon(strings.Fields(k.Members[p.Serving]), without(p.Released, p.Old))
+	isAsBefore := func(p replacement) bool {
+		return p.hasOld(k.Members) || haveCommon(strings.Fields(k.Members[p.Serving]), without(p.Released, p.Old))
 	}
-	return k.hasEndedLocked(of) || r.isDropped && !slices.ContainsFunc(k.sightings[of][k.Node].Replacements, hasBoth)
+	return k.hasEndedLocked(of) || r.isDropped && !slices.ContainsFunc(k.sightings[of][k.Node].Replacements, isAsBefore)
 }
 
 func (k *Keeper) dropped(r *Record) []Record {
