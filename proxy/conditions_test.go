@@ -90,7 +90,10 @@ func TestGroupKeepsNameWithSemicolon(t *testing.T) {
 	s := start(t, plan{app: func(w http.ResponseWriter, r *http.Request) { w.Header().Set("X-Got", "<"+r.RequestURI+">") },
 		services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path_regex: '^/files/(.*)$', url_rewrite: {replace_full_path: /store/$1}},
     {path_regex: '^/last(/|$)(.*)', url_rewrite: {replace_full_path: /store/$2}}, {path_regex: '^/both(/|$)(.*)', url_rewrite: {replace_full_path: /store$1$2}},
-    {path_regex: '^/slash(/.*)', url_rewrite: {replace_full_path: /store$1}}, {path_regex: '^/user(/(\w+))/x', url_rewrite: {replace_full_path: /$2$1}}]}`})
+    {path_regex: '^/slash(/.*)', url_rewrite: {replace_full_path: /store$1}}, {path_regex: '^/user(/(\w+))/x', url_rewrite: {replace_full_path: /$2$1}},
+    {path_regex: '^/lazy/(.*?)(/?)$', url_rewrite: {replace_full_path: /store/$1$2}}, {path_regex: '^/nested/((.*/)?([^/]*))$', url_rewrite: {replace_full_path: /$1/thumb/$3}}]}`})
+	s.want("GET /lazy/;n", "X-Got: </store/;n>")
+	s.want("GET /nested/x/;n", "X-Got: </x/;n/thumb/;n>")
 	s.want("GET /user/;other/ann/x", "X-Got: </ann/ann>")
 	for _, folder := range []string{"files", "last", "both", "slash"} {
 		for _, rest := range []string{";notes", ";old/keep.txt", ";a/;b", ";a/", "a/;b", "a;b", ""} {

@@ -46,8 +46,15 @@ func checkGroups(entries []Entry, groups int) error {
 	return nil
 }
 
-// groups returns the groups of the rule, from index 1, as the client has spelled them. So nothing is decoded twice.
-func (x *Exchange) groups() (list [10][]byte) {
+// group is a part of the path as the client has spelled it. So nothing is decoded twice.
+type group struct {
+	text    []byte
+	isLast  bool // it reaches the end of the path, and has the last parameters
+	isEmpty bool // without these
+}
+
+// groups returns the groups of the rule, from index 1.
+func (x *Exchange) groups() (list [10]group) {
 	if x.rule == nil || x.rule.regex == nil && x.rule.also == nil {
 		return list
 	}
@@ -57,7 +64,7 @@ func (x *Exchange) groups() (list [10][]byte) {
 		at = regex.FindGroups(bytes.TrimSuffix(path, []byte("/")))
 	}
 	for i := range min(len(at)/2, len(list)-1) {
-		list[1+i] = tenant.SentPart(x.Path, at[2*i], at[2*i+1])
+		list[1+i] = group{tenant.SentPart(x.Path, at[2*i], at[2*i+1]), at[2*i+1] == len(path), at[2*i] == at[2*i+1]}
 	}
 	return list
 }
@@ -71,14 +78,15 @@ func (x *Exchange) withGroups(path, query string) (_, _ string) {
 	groups := x.groups()
 	fill := func(text string, write func(*strings.Builder, []byte)) string {
 		var b strings.Builder
-		var before []byte
+		afterLast := -1 // where text goes on after a group with the last parameters
 		for i := 0; i < len(text); i++ {
 			if n := groupAt(text, i); n > 0 {
-				// In (/)(.*), both groups can end with the last parameters.
-				if isRepeat := bytes.HasPrefix(groups[n], []byte(";")) && len(before) > len(groups[n]) && bytes.HasSuffix(before, groups[n]); !isRepeat {
-					write(&b, groups[n])
+				if !groups[n].isEmpty || i != afterLast { // in (/)(.*), both can have them
+					write(&b, groups[n].text)
 				}
-				before = groups[n]
+				if groups[n].isLast {
+					afterLast = i + 2
+				}
 				i++
 			} else {
 				b.WriteByte(text[i])

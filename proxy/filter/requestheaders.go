@@ -248,7 +248,7 @@ func parseURL(url string) (parts []part, _ error) {
 		case "{escaped_uri}":
 			parts = append(parts, func(b []byte, x *Exchange) []byte { return fasthttp.AppendQuotedArg(b, x.Request.Target) })
 		default:
-			parts = append(parts, func(b []byte, x *Exchange) []byte { return append(b, x.groups()[name[1]-'0']...) })
+			parts = append(parts, func(b []byte, x *Exchange) []byte { return append(b, x.groups()[name[1]-'0'].text...) })
 		}
 	}
 	return parts, nil
