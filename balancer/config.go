@@ -152,7 +152,7 @@ type QueueLimits struct {
 	MaxWait time.Duration `key:"time" default:"60s"`
 	// largest number of requests in the queue
 	Requests int `key:"requests" default:"1000" min:"1" max:"100000"`
-	// largest number of queued requests of one tenant; 0: no separate limit
+	// largest number of queued requests of one tenant, with `background` or not; 0: no separate limit
 	TenantRequests int `key:"tenant_requests" default:"100" max:"100000"`
 	// largest size of the buffered requests; 0B: no limit
 	Bytes          int64 `key:"bytes" is:"size" default:"64MiB"`

@@ -22,7 +22,7 @@ type Rule struct {
 	SubDomain string `key:"sub_domain,optional" is:"name" missing:"that of the host"`
 	// its requests are [served although](tenant-settings.md#paths-that-stay-open) the tenant is suspended, or has used up a quota; read-only and maintenance always count. A narrower rule without this key does not close its path for another case or a rewrite
 	OpenWhen []string `key:"open_when,optional" words:"suspended,over_quota"`
-	// work: its requests keep a worker busy for [as long as they last](sharing.md#long-requests); idle: they only wait, like long polls
+	// work: its requests keep a worker busy for [as long as they last](sharing.md#long-requests); idle: they only wait, like long polls. Many long ones can make their tenant count as slow
 	Long string `key:"long_requests,optional" words:"work,idle" missing:"Jetway finds out"`
 	// true: its requests [wait first](sharing.md#inside-a-tenant), and are refused first, among those of their tenant
 	Background bool `key:"background"`

@@ -85,6 +85,8 @@ func shortDNSError(err error) error {
 		return errors.New("no such host")
 	case dns.IsTimeout:
 		return errors.New("no response from DNS in time")
+	case strings.HasSuffix(dns.Err, "connection refused"): // its text has the local port
+		return errors.New("the DNS server has refused the connection")
 	}
 	return errors.New(dns.Err)
 }

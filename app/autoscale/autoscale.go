@@ -44,7 +44,7 @@ type Settings struct {
 	// largest number of members of an elastic cluster, including starting ones
 	Max  int        `key:"max_app_instances" default:"5" min:"1" max:"10000"`
 	WSO2 WSO2Config `key:",inline"`
-	// how long the last load report of a peer counts. A restart ends the wait for a silent peer
+	// how long the last load report of a peer counts, also that of the old process after an upgrade. A restart ends the wait for a silent peer
 	PeerLoadTTL time.Duration `key:"message_expiry_time" default:"60s" min:"1ms"`
 	// how Jetway calculates the number of members
 	Policy PolicyName `key:"autoscale.policy" words:"concurrency,wso2" default:"concurrency"`

@@ -105,7 +105,7 @@ func (cl *client) followEvents(c *cobra.Command, path string, output outputForma
 	if err := lines.Err(); err != nil {
 		return fmt.Errorf("connection to %s lost: %w", cl.baseURL, err)
 	}
-	return fmt.Errorf("the event stream has ended, probably because Jetway at %s is stopping", cl.baseURL)
+	return fmt.Errorf("the event stream has ended, probably because Jetway at %s is stopping, or the token has ended", cl.baseURL)
 }
 
 func printEvent(w io.Writer, e *events.Event) {

@@ -31,7 +31,8 @@ Signals:
 Exit codes: 0 clean stop, 1 it could not start or cut off requests at the stop,
 2 the command line is wrong or a second signal came. What an old process cuts
 off after an upgrade does not count. A start that still waits for an earlier
-process dies by the signal. In its first moments, SIGHUP ends it too. After an
+process dies by the signal. In its first moments, SIGHUP ends it too, and as
+process 1 it can miss SIGTERM or exit with 2. After an
 upgrade, a crash of the new process ends the old ones too, and an old one that is
 frozen (SIGSTOP) holds up the stop and the next start.`,
 		Example: `  jetway run

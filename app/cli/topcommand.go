@@ -20,7 +20,8 @@ second. Domains and members with problems come first. It watches the 200 tenants
 with the most requests since the start; "jetway tenants top" ranks all.
 Requests that a quota, state, block, maintenance, empty domain or fair sharing
 refuses are only there, with --by requests. Of a flood, only "jetway status" and
-the webhook tenant.flooding tell; "tenants show" and the events do not.
+the webhook tenant.flooding tell; "tenants show" and the events do not. A tenant
+that takes the name of another can show a false rate for a moment.
 
 Press q to end it. Any other key draws the screen again.
 

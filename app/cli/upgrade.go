@@ -29,7 +29,8 @@ manager must follow the new process, as systemd does; for others, unset it.
 If the new program does not work, or if the configuration has a mistake, nothing
 changes, and the command shows the reason. A large change of the configuration that
 waits for "jetway reload" takes effect, so look at "jetway status" first. A tenants
-file that waits makes the command fail.
+file that waits makes the command fail. So does a stop meanwhile, with an error
+about the socket, and a relative -c whose working folder is gone ("getwd").
 Orders and tokens of a tenant that 0.3.0 has removed stay listed until
 "jetway tenants remove NAME --id ID".
 

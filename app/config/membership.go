@@ -60,7 +60,7 @@ type sources struct {
 	// or its first one, is another member, without the drain. After a restart, the time of a saved list is only its hour
 	Exec []*source.Exec `key:"exec" one:"command"`
 	// DNS names that list members, for example of Consul, Kubernetes or Docker, see [members](membership.md#dns-records). A member is called as the
-	// target of its SRV record, so with another target it is another member, without the drain. An alias (CNAME) that dnsmasq passes on unresolved counts as empty. After a crash, a target whose address did not come with its record needs DNS. Weight 0 counts as 1. A server that is listed under two targets is two members, and with two weights gets either. While TCP to the DNS server fails, a list that Consul has cut for UDP counts as whole. Long targets leave room for only about 600 records
+	// target of its SRV record, so with another target it is another member, without the drain. An alias (CNAME) that dnsmasq, or Unbound's `local-data`, passes on unresolved counts as empty. After a crash, a target whose address did not come with its record needs DNS. Weight 0 counts as 1. A server that is listed under two targets is two members, and with two weights gets either. While TCP to the DNS server fails, a list that Consul has cut for UDP counts as whole. Long targets leave room for only about 600 records
 	DNSRecords []*source.DNSRecords `key:"dns_records" one:"DNS name"`
 	// members that run in Kubernetes, see [Kubernetes](kubernetes.md); {} is enough in a pod
 	Kubernetes *source.Kubernetes `key:"kubernetes"`

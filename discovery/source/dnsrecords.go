@@ -24,7 +24,7 @@ type DNSRecords struct {
 	Name   string          `key:"name,required" is:"DNS name"`
 	Member balancer.Member `key:",inline" only:"domain,sub_domain,http,https,capacity,backup,zone"` // what all members have in common
 	// for plain HTTP; without http and https, Jetway looks up SRV records, which have the ports. A target gets the address that comes with
-	// its record, even if that is only the IPv6 one. One that no longer resolves keeps its last address, unless that was its only one and came with the record.
+	// its record, even if that is only the IPv6 one. One that no longer resolves keeps its last address, unless that was its only one and came with the record. Such members are also gone for a moment if name servers fall silent, and the next one sends no addresses.
 	// Search domains do not apply to a target with a dot, nor to another member with that name
 	_ struct{} `key:"http,optional"`
 	// true: the ports in SRV records are for HTTPS
