@@ -184,10 +184,6 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		}
 		p.reload("b", Members{"blue": "v1", "green": "v2 v2b"})
 		p.expect("b", "v2 v2b")
-		p.reload("b", Members{"blue": "v1", "green": "v2c"})
-		p.expect("b", "v2c")
-		p.reload("b", Members{"blue": "v1b", "green": "v2c"})
-		p.expect("b", "v2c")
 		if got := fmt.Sprint(p.keeper("b").Warnings()); !strings.Contains(got, "only at this load balancer, green still serves") {
 			p.t.Error(got)
 		}
@@ -200,20 +196,21 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		p.restart("b", duringRelease)
 		p.expect("b", "v1")
 	})
-	f("a peer is away for the next start, and returns with a still later file", func(p *pair) {
-		later := Members{"blue": "v2b", "green": "v3"}
-		p.reload("b", duringRelease)
-		p.Crash(p.hosts["b"])
-		p.reload("a", nextRelease)
-		if err := startRelease(p.t, 0.01)(p.keeper("a")); err != nil {
-			p.t.Fatal(err)
-		}
-		p.reload("a", later)
-		p.restart("b", later)
-		p.expect("b", "v2b")
-		p.reload("b", duringRelease)
-		p.expect("b", "v1")
-	})
+	for name, later := range map[string]Members{"moved": {"blue": "v2b", "green": "v3"}, "back": {"blue": "v1", "green": "v3"}, "reused": {"blue": "v2b", "green": "v2"}} {
+		f("a peer is away for the next start, and returns with a still later file: "+name, func(p *pair) {
+			p.reload("b", duringRelease)
+			p.Crash(p.hosts["b"])
+			p.reload("a", nextRelease)
+			if err := startRelease(p.t, 0.01)(p.keeper("a")); err != nil {
+				p.t.Fatal(err)
+			}
+			p.reload("a", later)
+			p.restart("b", later)
+			p.expect("b", later["blue"])
+			p.reload("b", duringRelease)
+			p.expect("b", "v1")
+		})
+	}
 	for name, file := range map[string]Members{"later": nextRelease, "earlier": {"blue": "v0", "green": "v1"}} {
 		f("a peer with a "+name+" file hears of the finish before the notes", func(p *pair) {
 			p.Crash(p.hosts["b"])

@@ -29,11 +29,12 @@ func (k *Keeper) droppedLocked(r *Record) (all []Record) {
 }
 
 // isOverLocked is hasEndedLocked for a result of this record. The configuration can be several releases after a dropped one, so
-// that counts only while one of its domains has a member from then.
+// that counts only with members of both its versions. One alone can also be in a later configuration, whose new domain must
+// not get the tenants.
 func (k *Keeper) isOverLocked(r *Record, domain string) bool {
 	of := resultOf(r, domain)
 	isAsBefore := func(p replacement) bool {
-		return p.hasOld(k.Members) || haveCommon(strings.Fields(k.Members[p.Serving]), without(p.Released, p.Old))
+		return p.hasOld(k.Members) && haveCommon(strings.Fields(k.Members[p.Serving]), without(p.Released, p.Old))
 	}
 	return k.hasEndedLocked(of) || r.isDropped && !slices.ContainsFunc(k.sightings[of][k.Node].Replacements, isAsBefore)
 }
