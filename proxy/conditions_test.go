@@ -91,7 +91,7 @@ func TestGroupKeepsNameWithSemicolon(t *testing.T) {
 		services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path_regex: '^/files/(.*)$', url_rewrite: {replace_full_path: /store/$1}},
     {path_regex: '^/last(/|$)(.*)', url_rewrite: {replace_full_path: /store/$2}}, {path_regex: '^/both(/|$)(.*)', url_rewrite: {replace_full_path: /store$1$2}},
     {path_regex: '^/slash(/.*)', url_rewrite: {replace_full_path: /store$1}}, {path_regex: '^/user(/(\w+))/x', url_rewrite: {replace_full_path: /$2$1}},
-    {path_regex: '^/lazy/(.*?)(/?)$', url_rewrite: {replace_full_path: /store/$1$2}}, {path_regex: '^/nested/((.*/)?([^/]*))$', url_rewrite: {replace_full_path: /$1/thumb/$3}}]}`})
+    {path_regex: '^/lazy/(.*?)(x/)?(/?)$', url_rewrite: {replace_full_path: /store/$1$2$3}}, {path_regex: '^/nested/((.*/)?([^/]*))$', url_rewrite: {replace_full_path: /$1/thumb/$3}}]}`})
 	s.want("GET /lazy/;n", "X-Got: </store/;n>")
 	s.want("GET /nested/x/;n", "X-Got: </x/;n/thumb/;n>")
 	s.want("GET /user/;other/ann/x", "X-Got: </ann/ann>")

@@ -84,7 +84,7 @@ func (x *Exchange) withGroups(path, query string) (_, _ string) {
 				if !groups[n].isEmpty || i != afterLast { // in (/)(.*), both can have them
 					write(&b, groups[n].text)
 				}
-				if groups[n].isLast {
+				if groups[n].isLast || i == afterLast && groups[n].isEmpty {
 					afterLast = i + 2
 				}
 				i++
