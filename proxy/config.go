@@ -24,7 +24,7 @@ type Config struct {
 	Timeouts Timeouts `key:"loadbalancer.timeouts"`
 	// limits for clients
 	Limits Limits `key:"loadbalancer.limits"`
-	// one line for each request, without cookies, Authorization, User-Agent and Referer; with escapes, a line can have 25 KB, which rsyslog and GoAccess cut
+	// one line for each request, without cookies, Authorization, User-Agent and Referer; with escapes, a line can have 25 KB, which rsyslog and GoAccess cut. A client that closes right after the last byte can get `client_gone`
 	AccessLog accesslog.Config `key:"loadbalancer.access_log"`
 	// proxies whose forwarding headers (X-Forwarded-*, Forwarded, X-Request-Id; X-Real-IP is only passed on, and names no client) and tenant headers Jetway
 	// accepts; it replaces those of all other clients. A proxy that sends only Forwarded must remove X-Forwarded-*, or clients choose their address.
@@ -147,7 +147,7 @@ type Timeouts struct {
 	// to connect to a member
 	Connect time.Duration `key:"connect" default:"1s" min:"1ms"`
 	// from the end of the request, of which the kernel can still hold megabytes, to the response headers; gRPC calls can wait for upgrade_idle; `102 Processing` does not extend it.
-	// A client with `Connection: close` that leaves within about 350 ms counts as still waiting. Any other that closes its sending side counts as gone, and its member can miss the last megabytes of its upload
+	// A client with `Connection: close` that leaves within about 350 ms counts as still waiting, as one of HTTP/1.0 does; if the member then falls silent, also in the body, log and bill blame it. Any other that closes its sending side counts as gone, and its member can miss the last megabytes of its upload
 	ResponseHeader time.Duration `key:"response_header" default:"60s"`
 	// without progress of a response body; a client must read about 200 KiB in this time, or it counts as gone. For an HTTP/2 client that stops reading its socket, only the value of `loadbalancer` counts. A requested key update of TLS 1.3
 	// breaks a connection to which Jetway has written nothing for this long, or for a minute at a member

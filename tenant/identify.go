@@ -26,7 +26,8 @@ type Rule struct {
 	// an [API key](credentials.md#api-keys) that the directory knows
 	APIKey *APIKey `key:"api_key"`
 	// a part of the client's verified [certificate](credentials.md#client-certificates).
-	// The 401 for one that names no tenant does not show its subject
+	// The 401 for one that names no tenant, several, or an invalid name does not show its subject. After a rename, it speaks of an earlier tenant.
+	// With the token of another tenant, the request gets 400 for naming its tenant more than once
 	ClientCert *ClientCert `key:"client_cert"`
 }
 

@@ -36,12 +36,13 @@ type JWT struct {
 	// removed only in it and in services that share its domains.
 	// A list of texts without commas arrives as `a,b`, and other lists and objects as JSON. A path cannot lead into a list
 	ClaimHeaders map[string]string `key:"claim_headers,optional" is:"query conditions"`
-	// address of the keys (JWKS), in place of discovery; it can have `{tenant}`
+	// address of the keys (JWKS), in place of discovery; it can have `{tenant}`. With either, **the saved keys count after a start until a fetch succeeds**, and a crash within 250 ms
+	// of a rotation has saved the former ones. While the issuer is down, a new key without a new `kid` gets 401, and many tokens of one with a new `kid` get their address 429
 	KeysURL string `key:"keys_url,optional" is:"URL" query:"named"`
 	// keys can come over plain HTTP from any address; whoever can change them on their way can make tokens
 	AllowHTTP bool `key:"allow_http"`
 	// the keys as JWKS or PEM, in place of discovery; only here can they be secrets for HS256. Each certificate counts as a key, also the issuer in a chain.
-	// Only `#` makes a comment of a PEM line
+	// Only `#` makes a comment of a PEM line. A PEM key of the type RSA-PSS is not usable
 	KeysFile string `key:"keys_file,optional" is:"file" check:"token keys"`
 	// PEM, the CAs of the issuer
 	CAFile string `key:"ca_file,optional" is:"file" check:"certificates" missing:"the system's CAs"`

@@ -96,7 +96,8 @@ func hideEventDetails(r *http.Request, list []events.Event) {
 			case json.Number, bool:
 			default:
 				text, _ := value.(string)
-				isSentence := name == "change" && strings.Contains(text, " ")                                // that of a reload names tenants
+				isSentence := name == "change" && strings.Contains(text, " ") // that of a reload names tenants
+
 				if isSentence || !slices.Contains(public, name) && (name != "name" || e.Code != "started") { // in other events, it can be a tenant's host
 					delete(e.Fields, name)
 				}

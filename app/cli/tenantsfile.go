@@ -398,7 +398,7 @@ func tenantsSet() *cobra.Command {
 	var plan string
 	var hosts []string
 	var active bool
-	c := &cobra.Command{Use: "set NAME", SuggestFor: []string{"rename"}, Short: "Change a tenant", Long: "Changes only the values that you give. In the store, --state silently replaces\na suspension, and ends the status and message of an earlier state.\nA --name that the tenant has already\ndoes not undo a rename at a peer that is away. After another --id, say with\n\"jetway tenants orders\" whether its orders follow, before you give others.\nA move does not follow, so undo it first. Requests that still wait under the\nformer name get 403 once another tenant has that. Only \"jetway status\" warns\nof a host that is the address of another tenant, who keeps it.",
+	c := &cobra.Command{Use: "set NAME", SuggestFor: []string{"rename"}, Short: "Change a tenant", Long: "Changes only the values that you give. In the store, --state silently replaces\na suspension, and ends the status and message of an earlier state.\nA --name that the tenant has already\ndoes not undo a rename at a peer that is away. After another --id, say with\n\"jetway tenants orders\" whether its orders follow, before you give others.\nA move does not follow, so undo it first. Requests that still wait under the\nformer name get 403 once another tenant has that. Only \"jetway status\" warns\nof a host that is the address of another tenant, who keeps it. A new name\nsilently ends tokens and client certificates that have the former one.",
 		Example: "  jetway tenants set acme.com --active=false\n  jetway tenants set acme.com --plan gold"}
 	c.Flags().Int64Var(&id, "id", 0, "`number` of the tenant")
 	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")

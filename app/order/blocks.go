@@ -81,7 +81,7 @@ func blocks() Kind {
 		})},
 		Commands: []Command{
 			{Use: "block ADDRESS", Short: "Keep an address or network out for a while", Op: begin, Args: []string{"address"}, Print: printBlocks(false),
-				Long:    "Requests from the address get 403, on all peers and sites. ADDRESS can be a\nnetwork, or several with commas between them. \"jetway orders\" shows the blocks.\nAt admin.host, they must fit into limits.header_bytes. Behind trusted_proxies,\nonly the address of the client counts, not that of the proxy. An address of\nNAT64, such as 64:ff9b::192.0.2.7, needs its own block.\n\nWith --tenant it goes by the tenant's ID. A site that is away, or that lacks the\nname, takes it for whoever has this ID there.",
+				Long:    "Requests from the address get 403, on all peers and sites. ADDRESS can be a\nnetwork, or several with commas between them. \"jetway orders\" shows the blocks.\nThey also count at admin.host, even for you, with a plain 403.\nThere, they must fit into limits.header_bytes. Behind trusted_proxies,\nonly the address of the client counts, not that of the proxy. An address of\nNAT64, such as 64:ff9b::192.0.2.7, needs its own block.\n\nWith --tenant it goes by the tenant's ID. A site that is away, or that lacks the\nname, takes it for whoever has this ID there.",
 				Example: "  jetway block 203.0.113.7 --for 1h\n  jetway block 2001:db8:1::/64 --for 7d --tenant acme.com"},
 			{Use: "unblock ADDRESS", Short: "End the block of an address or network", Op: end, Args: []string{"address"}, Print: printBlocks(true),
 				Long: "Ends a block before its time. Give the address and the tenant as for \"jetway block\".\nEven if the block is over here, this ends it at a peer whose clock is behind.", Example: "  jetway unblock 203.0.113.7"},
