@@ -21,7 +21,7 @@ func ownReaders() map[string][]string {
 		"app/cli/guard/lock.go", "internal/cgroup/", "internal/command/processes.go", "internal/kubernetes/access.go", "internal/kubernetes/volume.go",
 		// the bytes as they are saved, for a hash or a copy
 		"app/config/config.go", "app/config/shared.go", "app/config/wso2/server.go"}
-	notFromFiles := []string{"app/certificate/chain.go", "app/config/shared.go", "app/ingress/", "proxy/membertls.go"} // from an authority or Kubernetes
+	notFromFiles := []string{"app/certificate/chain.go", "app/config/shared.go", "app/ingress/", "proxy/membertls.go", "internal/pemfile/trust.go"} // from an authority, Kubernetes or pemfile
 	return map[string][]string{
 		"os.Open": ownFiles, "os.ReadFile": ownFiles, "files.ReadMax": ownFiles,
 		"pem.Decode": notFromFiles, "tls.X509KeyPair": notFromFiles, ".AppendCertsFromPEM": notFromFiles,

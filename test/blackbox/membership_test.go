@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"net"
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -116,8 +117,7 @@ func countRequests(t *testing.T, port int) *atomic.Int64 {
 			go func() {
 				defer c.Close()
 				c.SetDeadline(time.Now().Add(10 * time.Second))
-				line, _ := bufio.NewReader(c).ReadString('\n')
-				if line != "" && line != "OPTIONS * HTTP/1.1\r\n" {
+				if r, err := http.ReadRequest(bufio.NewReader(c)); err == nil && r.UserAgent() != "jetway-check" {
 					n.Add(1)
 				}
 			}()

@@ -24,7 +24,7 @@ tests:
           - exp_labels: {severity: critical, instance: lb1}
             exp_annotations:
               summary: lb1 has no member for some requests
-              description: jetway services shows the domains without members.
+              description: jetway services shows the domains without members. If there is none, the members respond only with 5xx.
 
   - name: a failover, then both hold the address, then neither
     interval: 15s
