@@ -250,6 +250,11 @@ func hideCredential(line []byte, isOfRequest func(name string) bool) []byte {
 	if i := bytes.IndexAny(line, ";?"); i >= 0 && http1.EqualFold(bytes.TrimSpace(name), []byte("location")) {
 		return append(line[:i+1:i+1], "..."...)
 	}
+	for i, c := range line {
+		if end := i + len(";jsessionid="); c == ';' && end <= len(line) && http1.EqualFold(line[i:end], ";jsessionid=") {
+			return append(line[:end:end], "..."...)
+		}
+	}
 	return line
 }
 

@@ -17,6 +17,7 @@ func TestInvalidLogText(t *testing.T) {
 	f("set-cookie: id=secret\x01", "set-cookie: id=...")
 	f("Authorization : Basic secret", "Authorization : ...")
 	f("Location : /a;jsessionid=secret?b", "Location : /a;...")
+	f("Bad Header: /a;v=1;JSESSIONID=secret", "Bad Header: /a;v=1;JSESSIONID=...")
 	f("X-Customer: secret\x01", "X-Customer: ...")
 	f("Content-Length: 1, 2", "Content-Length: 1, 2")
 	f("X-Api-Key: secret\x01", "X-Api-Key: ...")
