@@ -112,7 +112,8 @@ type ClusterConfig struct {
 	TenantMembers int `key:"tenant_members" max:"64"`
 	// replace the member's address in responses with the address that the client uses
 	_ struct{} `key:"rewrite"`
-	// in Location and Content-Location, if they contain the member's address, port or scheme; a path without a host gets a replaced prefix back in any case
+	// in Location and Content-Location, if they contain the member's address, port or scheme; a path without a host gets a replaced prefix back in any case. A URL that is the requested one but for its scheme stays.
+	// `Refresh` and `Link` change only with `url_rewrite`, and a cookie's path only without quotes
 	RewriteLocation bool `key:"rewrite.location" default:"true"`
 	// in cookies: remove a Domain that is the member's host; add Secure if only the client uses TLS
 	RewriteCookies bool `key:"rewrite.cookies"`

@@ -164,7 +164,7 @@ func storeOnlyFlags(c *cobra.Command) *cobra.Command {
 	onFile := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if c.Flags().Changed("name") || c.Flags().Changed("issuer-ids") {
-			return errors.New("--name and --issuer-ids are only for tenants in the store; change the tenants file with an editor")
+			return errors.New("--name and --issuer-ids are only for tenants in the store; change the tenants file with an editor, and for a new name also the file with API keys")
 		}
 		return onFile(c, args)
 	}

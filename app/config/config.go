@@ -112,7 +112,7 @@ type Config struct {
 	// API and metrics for operators
 	Admin Admin `key:"loadbalancer.admin"`
 	// OpenTelemetry traces, see [traces](traces.md); a single value is the `endpoint`; if missing: as the `OTEL_*` variables say.
-	// A refresh of the cache and a repeat after a kept connection has closed get no span. The span of a login has only its status, and is an error without one after a 5xx or if the client leaves. A request with too large headers gets a new ID and trace. B3 passes unread. A cached response that repeats `traceparent` keeps the first one
+	// A refresh of the cache and a repeat after a kept connection has closed get no span. The span of a login has only its status, and is an error without one after a 5xx or if the client leaves. A request with too large headers gets a new ID and trace. B3 passes unread. A cached response that repeats `traceparent` keeps the first one. `url.path` ends at the first `;`. The wait for a response that the cache then serves is not in `jetway.queue_us` or `t_queue`
 	Tracing *trace.Config `key:"loadbalancer.tracing" short:"endpoint"`
 	// how long a session lasts without requests; default for affinity.timeout
 	SessionTimeout time.Duration `key:"loadbalancer.session_timeout" default:"10m" min:"1s"`

@@ -24,7 +24,7 @@ type Options struct {
 	StaleIfError time.Duration `key:"stale_if_error"`
 	// larger bodies are not stored.
 	// A compressed entry has no ranges, and Jetway asks for ranges without compression. So a client that resumes a compressed download needs an
-	// ETag in `If-Range`, or it joins parts that do not fit
+	// ETag in `If-Range`, or it joins parts that do not fit. A compressed body that unpacks to more than this, or that Jetway cannot unpack (such as `x-gzip`), is stored for each client address and `User-Agent`
 	MaxBody int64 `key:"max_body" is:"size" default:"8MiB"`
 	// how long a request waits for the response to an equal one, before it goes to a member itself; only 0.5 s for a range, or a body without a length; other cookies make no difference, so give long polls `cache: false`
 	Wait time.Duration `key:"wait" default:"10s"`

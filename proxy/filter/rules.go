@@ -40,7 +40,7 @@ type Match struct {
 	// the path is this one or below it: `/api` matches `/api/items`, but not `/apis`. Unicode is not normalised, and ſ, ẞ and the Kelvin sign
 	// count as letters of their own
 	Prefix string `key:"path_prefix,optional" is:"rule path"`
-	// this regular expression (RE2) matches somewhere in the path, such as `\.php\b`; it sees no `;parameters`, so a group that ends before the path loses its last ones, and first segments that begin with `;`; a path gets 400 if reading
+	// this regular expression (RE2) matches somewhere in the path, such as `\.php\b`; it sees no `;parameters`, so a group that ends before the path loses those of its last segment, even if the next group goes on there, and first segments that begin with `;`; a path gets 400 if reading
 	// `%2F` as a slash changes the result. In a rule that keeps clients out, it has `(?i)`, also for classes; `(?-i)` ends that. Guard an ID with `[^/]+`, because Flask also reads digits of other scripts, which `\d` lacks; an empty ID, as in `/reports//export`, passes
 	Regex string `key:"path_regex,optional" is:"regular expression"`
 	// the tenant has one of these [plans](tenant-settings.md#rules-for-plans); empty: any, or none
