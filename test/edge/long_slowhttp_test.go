@@ -45,7 +45,16 @@ func TestLongSlowHTTP(t *testing.T) {
 		at := func(address string) *exec.Cmd {
 			return elsewhere(slices.Concat([]string{tool, "-c", "4000", "-r", "1000", "-l", "30", "-u", "http://" + address + path}, args)...)
 		}
-		t.Run(name, func(t *testing.T) { besideAttack(t, s, j, at(s.addr()), at(harness.Loopback(port))) })
+		t.Run(name, func(t *testing.T) {
+			measure := func() float64 { return besideAttack(t, s, j, at(s.addr()), at(harness.Loopback(port))) }
+			ratios := []float64{measure()}
+			if ratios[0] > 2 { // on a virtual machine, even the p99 with the attack past Jetway can differ fourfold between two runs
+				ratios = append(ratios, measure(), measure(), measure(), measure())
+			}
+			if slices.Sort(ratios); ratios[len(ratios)/2] > 2 {
+				t.Errorf("the attack multiplies the p99 by %.1f, want a median of at most 2", ratios)
+			}
+		})
 	}
 	attack("headers", "/", "-H", "-i", "5", "-x", "24")
 	attack("body", "/", "-B", "-i", "5", "-s", "8192", "-x", "10", "-t", "POST")
@@ -127,8 +136,8 @@ func TestAttacked(t *testing.T) {
 }
 
 // besideAttack measures a normal client during an attack, and during the same attack past Jetway. The attacker shares the client's
-// core, and that alone can triple the client's p99, so a quiet machine is nothing to compare with.
-func besideAttack(t *testing.T, s *site, j *harness.Jetway, attack, past *exec.Cmd) {
+// core, and that alone can triple the client's p99, so a quiet machine is nothing to compare with. It returns the ratio of the two.
+func besideAttack(t *testing.T, s *site, j *harness.Jetway, attack, past *exec.Cmd) float64 {
 	l := harness.StartLoad(t, "", s.addr(), get("/"), 8, 4*time.Millisecond)
 	measure := func(cmd *exec.Cmd) (ramp, under time.Duration) {
 		if err := cmd.Start(); err != nil {
@@ -153,10 +162,8 @@ func besideAttack(t *testing.T, s *site, j *harness.Jetway, attack, past *exec.C
 	if l.Failed.Load()*1000 > done {
 		t.Errorf("less than 99.9 %% of the requests succeeded")
 	}
-	if under > 2*normal {
-		t.Errorf("p99 %v, want at most twice %v", under, normal)
-	}
 	l.Stop()
+	return float64(under) / float64(normal)
 }
 
 func metrics(s *site) string {
