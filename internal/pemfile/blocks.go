@@ -183,8 +183,11 @@ func otherFormat(data []byte, path string) error {
 	case bytes.Contains(start, []byte(signedData)):
 		return convertible(path, "is PKCS #7 (.p7b)", "openssl pkcs7 -inform DER -print_certs -in FILE -out NEW")
 	}
-	if _, err := x509.ParseCertificate(data); err == nil {
+	switch all, _ := x509.ParseCertificates(data); {
+	case len(all) == 1:
 		return convertible(path, "is a certificate in DER", "openssl x509 -inform DER -in FILE -out NEW")
+	case len(all) > 1: // x509 would keep only the first
+		return convertible(path, "has several certificates in DER", "openssl storeutl -certs -out NEW FILE")
 	}
 	if _, err := asn1.Unmarshal(data, new(asn1.RawValue)); err == nil {
 		return convertible(path, "is DER, probably a key", "openssl pkey -inform DER -in FILE -out NEW")

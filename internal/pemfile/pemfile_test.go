@@ -108,6 +108,7 @@ func TestReadPair(t *testing.T) {
 	f(all, encode("ENCRYPTED PRIVATE KEY", []byte{1}), decrypt)
 	f(all, string(pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-128-CBC,00"}, Bytes: []byte{1}})), decrypt)
 	f(string(host.certificate.Raw), key, "is a certificate in DER; expected PEM without a password; convert it with: openssl x509 -inform DER -in c.crt -out c.crt.pem")
+	f(string(host.certificate.Raw)+string(host.certificate.Raw), key, "has several certificates in DER; expected PEM without a password; convert it with: openssl storeutl -certs -out c.crt.pem c.crt")
 	keyDER, _ := pem.Decode([]byte(key))
 	f(all, string(keyDER.Bytes), "openssl pkey -inform DER")
 	f("\x30\x82\x09\x00\x02\x01\x03\x30\x82\x08\x00\x06\x09\x2a\x86\x48", key, "is PKCS #12 (.pfx, .p12); expected PEM without a password; convert it with: openssl pkcs12")
