@@ -65,7 +65,7 @@ type ClusterConfig struct {
 	HashParts []string
 	// when Jetway stops using a member, and when it uses it again
 	Health HealthConfig `key:"health"`
-	// try another member if a request fails
+	// try another member if a request fails; also after a 103, so the client can get two of these
 	Retry Retry `key:"retry"`
 	// protocol between Jetway and members; auto: the same as the client uses, or the other one if the member has only
 	// that, see [routing](routing.md#http-or-https-to-members); same: only the same as the client uses

@@ -31,7 +31,7 @@ type Config struct {
 	// After an empty or unreadable item in X-Forwarded-For, the client is not known. Rails also believes `Client-IP`, so remove that with `request_headers`, like `X-Proxied-Https`, `Proxy-ssl-id` and `Proxy-auth-cert` for Jetty. Jetty takes the first address of the list, which the client chooses, unless you set `X-Forwarded-For: "{client}"` there
 	TrustedProxies []netip.Prefix `key:"loadbalancer.trusted_proxies"`
 	// true: add a Via header to requests, and after `response_headers` to responses; nginx members then stop compressing, unless they have
-	// `gzip_proxied any`
+	// `gzip_proxied any`. In any case, Jetway passes `Max-Forwards` on unchanged, also 0
 	Via bool `key:"loadbalancer.via"`
 	// how Jetway [uses sockets](performance.md#event-loops); it takes the next one if the system refuses this
 	EventLoops tcp.Mode `key:"loadbalancer.event_loops,optional,restart" words:"io_uring,epoll,go" missing:"JETWAY_EVENT_LOOPS, or io_uring"`

@@ -36,7 +36,7 @@ type JWT struct {
 	// removed only in it and in services that share its domains.
 	// A list of texts without commas arrives as `a,b`, and other lists and objects as JSON. A path cannot lead into a list
 	ClaimHeaders map[string]string `key:"claim_headers,optional" is:"query conditions"`
-	// address of the keys (JWKS), in place of discovery; it can have `{tenant}`. With either, **the saved keys count after a start until a fetch succeeds**, and a crash within 250 ms
+	// address of the keys (JWKS), in place of discovery; it can have `{tenant}`. With this key or discovery, **the saved keys count after a start until a fetch succeeds**, and a crash within 250 ms
 	// of a rotation has saved the former ones. While the issuer is down, a new key without a new `kid` gets 401, and many tokens of one with a new `kid` get their address 429
 	KeysURL string `key:"keys_url,optional" is:"URL" query:"named"`
 	// keys can come over plain HTTP from any address; whoever can change them on their way can make tokens
