@@ -172,12 +172,12 @@ func TestLongSlowBodies(t *testing.T) {
 	}
 }
 
-// watchRSS records the resident memory in MiB until done is closed.
+// watchRSS records the anonymous resident memory in MiB until done is closed.
 func watchRSS(p *harness.Process, done <-chan struct{}, every time.Duration) (mib []int64) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
-		mib = append(mib, p.RSS()>>20)
+		mib = append(mib, p.AnonymousRSS()>>20)
 		select {
 		case <-done:
 			return mib

@@ -163,13 +163,18 @@ func (p *Process) Kill() {
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
 // RSS returns the resident memory of the program in bytes, 0 if it has ended.
-func (p *Process) RSS() int64 {
+func (p *Process) RSS() int64 { return p.memory("VmRSS:") }
+
+// AnonymousRSS is RSS without the pages of the program's file, which the kernel drops and reads again at any time.
+func (p *Process) AnonymousRSS() int64 { return p.memory("RssAnon:") }
+
+func (p *Process) memory(field string) int64 {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 	if err != nil {
 		return 0
 	}
 	for line := range strings.Lines(string(status)) {
-		if rest, ok := strings.CutPrefix(line, "VmRSS:"); ok {
+		if rest, ok := strings.CutPrefix(line, field); ok {
 			kib, _ := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(rest), " kB"), 10, 64)
 			return kib << 10
 		}
