@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"io"
 	"net"
 	"strings"
@@ -80,23 +81,30 @@ func TestHTTP2StaysInHandover(t *testing.T) {
 func TestIdleHTTP2LeavesInUpgrade(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
-	host, port, _ := net.SplitHostPort(startMember(t, echoMember(plainAnswer)))
-	n, _ := net.LookupPort("tcp", port)
-	p := startCluster(t, func(c *Config) { c.Listeners[0].HTTP2 = HTTP2Always }, balancer.ClusterConfig{},
-		[]balancer.Member{{ID: "m", Domain: "d", Host: host, HTTP: uint16(n), Weight: 1}})
-	c := harness.DialHTTP2(t, p.address, "")
-	c.Get(1, "a.test", "/")
-	if _, err := c.Await(1, nil); err != nil {
-		t.Fatal(err)
+	f := func(loops tcp.Mode) {
+		t.Run(cmp.Or(string(loops), "default"), func(t *testing.T) {
+			t.Parallel()
+			host, port, _ := net.SplitHostPort(startMember(t, echoMember(plainAnswer)))
+			n, _ := net.LookupPort("tcp", port)
+			p := startCluster(t, func(c *Config) { c.Listeners[0].HTTP2, c.EventLoops = HTTP2Always, loops }, balancer.ClusterConfig{},
+				[]balancer.Member{{ID: "m", Domain: "d", Host: host, HTTP: uint16(n), Weight: 1}})
+			c := harness.DialHTTP2(t, p.address, "")
+			c.Get(1, "a.test", "/")
+			if _, err := c.Await(1, nil); err != nil {
+				t.Fatal(err)
+			}
+			harness.Eventually(t, "no timer will wake the connection", func() (sleeps bool) {
+				p.conns.each(func(c *clientConn) { sleeps = c.hadRequest.Load() && c.estimatedMemory.Load() == connMemory })
+				return sleeps
+			})
+			go p.LeaveClients(t.Context(), func() {})
+			if codes := c.AwaitEnd(); len(codes) != 2 || codes[0] != http2.ErrCodeNo || codes[1] != http2.ErrCodeNo {
+				t.Errorf("it ends with %v, want two steps", codes)
+			}
+		})
 	}
-	harness.Eventually(t, "no timer will wake the connection", func() (sleeps bool) {
-		p.conns.each(func(c *clientConn) { sleeps = c.hadRequest.Load() && c.estimatedMemory.Load() == connMemory })
-		return sleeps
-	})
-	go p.LeaveClients(t.Context(), func() {})
-	if codes := c.AwaitEnd(); len(codes) != 2 || codes[0] != http2.ErrCodeNo || codes[1] != http2.ErrCodeNo {
-		t.Errorf("it ends with %v, want two steps", codes)
-	}
+	f("")
+	f(tcp.Runtime) // the connection is in the IdlePoller
 }
 
 // TestUnreadResponse: the memory of a long response is counted before the client reads it.

@@ -214,8 +214,12 @@ func (c *clientConn) readFault(err error) fault {
 // The following methods implement tcp.IdleConn.
 
 func (c *clientConn) Socket() net.Conn { return c.socket }
-func (c *clientConn) MayIdle() bool    { return !c.acceptsNoRequests() }
 func (c *clientConn) Resume()          { c.server.workers.serve(c.shardKey, c) }
+
+// MayIdle implements tcp.IdleConn. It refuses those that wakeIdle would have had to find.
+func (c *clientConn) MayIdle() bool {
+	return !c.acceptsNoRequests() && !(c.server.leavesClients.Load() && c.hasUsedHTTP2())
+}
 
 // Expire implements tcp.IdleConn. An HTTP/2 client must know which requests were not
 // served, so its connection does not just close.

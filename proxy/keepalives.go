@@ -72,7 +72,7 @@ func (s *Server) LeaveClients(ctx context.Context, beforeRequest func()) {
 	s.leavesClients.Store(true)
 	s.DisableKeepAlives(true)
 	// Java and undici fail a request that is followed by a GOAWAY, although the member gets it. So send that now.
-	s.conns.closeIdleIf(func(c *clientConn) bool { return c.hadRequest.Load() && c.http2.Load() != nil })
+	s.wakeIdle((*clientConn).hasUsedHTTP2)
 	drain := s.activeConfig.Load().Timeouts.Drain
 	by := time.Now().Add(drain)
 	s.drainBy.Store(&by)
@@ -85,6 +85,8 @@ func (s *Server) LeaveClients(ctx context.Context, beforeRequest func()) {
 	for s.late.running.Load() > 0 && time.Since(*s.late.lastAt.Load()) < drain && loop.Pause(ctx, leavePoll) {
 	}
 }
+
+func (c *clientConn) hasUsedHTTP2() bool { return c.hadRequest.Load() && c.http2.Load() != nil }
 
 // lateRequests are those that have begun during LeaveClients.
 type lateRequests struct {
