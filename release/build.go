@@ -20,7 +20,7 @@ type build struct {
 	began   time.Time
 	err     error
 
-	goVersion string // such as 1.26.0
+	goVersion string // such as 1.27.0
 }
 
 // newBuild copies the last commit to a folder below work. So files that are not

@@ -136,8 +136,8 @@ install_login() {
   [ -n "${JETWAY_LOGIN:-}" ] && return 0
   command -v micromamba >/dev/null && command -v npm >/dev/null || { printf 'micromamba or npm is missing\n'; return 0; }
   [ -x "$dir/bin/oauth2-proxy" ] || micromamba create -y -q -p "$dir" -c conda-forge oauth2-proxy >/dev/null || return 1
-  [ -d "$dir/node_modules/oidc-provider" ] || npm install --prefix "$dir" --ignore-scripts oidc-provider@9.13.3 >/dev/null || return 1
-  [ -d "$dir/node_modules/standardwebhooks" ] || npm install --prefix "$dir" --ignore-scripts standardwebhooks@1.1.1 >/dev/null || return 1
+  [ -d "$dir/node_modules/oidc-provider" ] || npm install --prefix "$dir" --ignore-scripts oidc-provider@9.17.0 >/dev/null || return 1
+  [ -d "$dir/node_modules/standardwebhooks" ] || npm install --prefix "$dir" --ignore-scripts standardwebhooks@1.4.2 >/dev/null || return 1
   export JETWAY_LOGIN=$dir
 }
 
@@ -168,12 +168,11 @@ fuzz_all() {
   done | xargs -P "$(nproc)" -L 1 bash -c 'fuzz_one "$@"' fuzz_one
 }
 
-# fuzz_one PACKAGE TARGET runs one target, with the variables of fuzz_all. Go before 1.27 sometimes
-# fails when the time is over, although no input did (golang/go#75804).
+# fuzz_one PACKAGE TARGET runs one target, with the variables of fuzz_all.
 fuzz_one() {
   local output status=0 cache
   cache=$(go env GOCACHE)/fuzz/$(go list -m)/$1
   output=$(cd "$1" && "$results/$1/fuzz" -test.run '^$' -test.fuzz "^$2\$" -test.fuzztime "$time" -test.parallel 1 -test.fuzzcachedir "$cache" 2>&1) || status=1
   printf '%s %s\n%s\n' "$1" "$2" "$output"
-  [ $status -eq 0 ] || grep -qx '    context deadline exceeded' <<<"$output"
+  return $status
 }

@@ -132,6 +132,7 @@ ended the process.`
 	}
 	add("In the first month", checkCommand(), runCommand("run"), statusCommand(), dashboardCommand(), usageCommand())
 	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), ":= .Groups", ":= slice .Groups 1", 1)) // Long has the first group
+	root.SetUsageFunc(withPlainSwitches(root.UsageFunc()))
 	const tenants, other = "Tenants and requests", "Setup"
 	add(tenants, tenantsCommand(), releaseCommand(), moveCommand(), topCommand(), explainCommand(), servicesCommand(), maintenanceCommand(), cacheCommand(),
 		certificatesCommand(), sessionsCommand())
@@ -259,4 +260,18 @@ func commandGroup(use, short string, children ...*cobra.Command) *cobra.Command 
 func configFlag(c *cobra.Command, into *string) {
 	c.Flags().StringVarP(into, "config", "c", config.DefaultFile(), "configuration `file` (default: "+config.LocalFile+", else "+config.SystemFile+")")
 	c.Flags().Lookup("config").DefValue = "" // the help must not depend on the files of this machine
+}
+
+// withPlainSwitches makes the help show "--force", and not "--force[=true|false]".
+func withPlainSwitches(usage func(*cobra.Command) error) func(*cobra.Command) error {
+	return func(c *cobra.Command) error {
+		for _, flags := range []*pflag.FlagSet{c.LocalFlags(), c.InheritedFlags()} {
+			flags.VisitAll(func(f *pflag.Flag) {
+				if f.Value.Type() == "bool" {
+					f.Value = struct{ pflag.Value }{f.Value} // without IsBoolFlag
+				}
+			})
+		}
+		return usage(c)
+	}
 }

@@ -17,7 +17,7 @@ func TestHashes(t *testing.T) {
 		"$6$s4lt.X$LCGu1h0mxnhiGEzr9yZD8vvx5Es.DUpFkGui6vF2YSmLx8ZiQvSx3fx2RWqRlR74qYxVkBVYQ3UUtwWZSC1Q1/":         long,
 		"$6$rounds=1000$ab$PjG1Vkf5LHNL84dByLtuSYjVz6Hy575FC7tz8wX4DtJ2WMsZQu0/miZCNEiAa8uwa8QG5xPQJgcyUioQ0Ac/G/": "x",
 		"$2y$04$abcdefghijklmnopqrstuuPp7HPfoAs8I2dCQCQ/fW7zEJv8I8C8e":                                             "x",
-		"{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI=":                                                                        "x",
+		"{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI=": "x",
 	} {
 		var u Users
 		if err := u.Add("# users\r\n; old\r\n// older\r\n\r\nann:" + hash + ":Ann Smith\r\n"); err != nil {

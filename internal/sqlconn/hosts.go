@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/go-sql-driver/mysql"
 )
 
 const (
@@ -158,7 +160,7 @@ func (h *hosts) connectTo(ctx context.Context, one *host, ip string) (*conn, err
 		inner.Close()
 	}
 	d.closeSocket()
-	if d.socket != nil && d.socket.isForeign {
+	if d.socket != nil && d.socket.isForeign || errors.Is(err, mysql.ErrMalformPkt) {
 		return nil, errOtherProtocol
 	} else if time.Since(began) >= timeout {
 		return nil, fmt.Errorf("no response within %v", timeout)

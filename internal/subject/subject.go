@@ -54,11 +54,20 @@ func Of(c *x509.Certificate) string {
 // Sorted returns the subject with its attributes in a fixed order, and those that package pkix
 // does not know in hexadecimal. If this text would lack a part of the subject, it returns Of(c).
 func Sorted(c *x509.Certificate) string {
-	count := map[string]int{}
-	for _, a := range c.Subject.Names {
+	count, name := map[string]int{}, c.Subject
+	name.Names = slices.Clone(name.Names)
+	for i, a := range name.Names {
 		count[nameOf(a.Type.String())]++
+		if _, isText := a.Value.(string); !isText { // pkix leaves it out if it knows the attribute
+			return Of(c)
+		}
+		encoded, err := asn1.Marshal(a.Value)
+		if err != nil {
+			return Of(c)
+		}
+		name.Names[i].Value = asn1.RawValue{FullBytes: encoded} // members compare this text, and pkix would write a string as such
 	}
-	text := c.Subject.String()
+	text := name.String()
 	if count["CN"] > 1 || count["SERIALNUMBER"] > 1 || strings.ContainsFunc(text, unicode.IsControl) || strings.HasSuffix(text, " ") {
 		return Of(c)
 	}

@@ -14,6 +14,7 @@ import (
 )
 
 // certificate returns one with these parts, each of which is "TYPE=value", or several of them with " & ".
+// A value that begins with "bytes " is no string.
 func certificate(t *testing.T, parts ...string) *x509.Certificate {
 	t.Helper()
 	oids := map[string]asn1.ObjectIdentifier{"CN": {2, 5, 4, 3}, "O": {2, 5, 4, 10}, "OU": {2, 5, 4, 11}, "C": {2, 5, 4, 6}, "serial": {2, 5, 4, 5},
@@ -23,7 +24,11 @@ func certificate(t *testing.T, parts ...string) *x509.Certificate {
 		var set pkix.RelativeDistinguishedNameSET
 		for a := range strings.SplitSeq(part, " & ") {
 			kind, value, _ := strings.Cut(a, "=")
-			set = append(set, pkix.AttributeTypeAndValue{Type: oids[kind], Value: value})
+			attribute := pkix.AttributeTypeAndValue{Type: oids[kind], Value: value}
+			if bytes, ok := strings.CutPrefix(value, "bytes "); ok {
+				attribute.Value = []byte(bytes)
+			}
+			set = append(set, attribute)
 		}
 		name = append(name, set)
 	}
@@ -64,6 +69,8 @@ func TestText(t *testing.T) {
 	f(`CN=a\,O=b\+\"\\\<\>\;#`, same, `CN=a,O=b+"\<>;#`)
 	f(`CN=\#a\ ,O=\ b\20`, same, "O= b ", "CN=#a ")
 	f(`CN=a\00\0D\0Ab`, same, "CN=a\x00\r\nb")
+	f("CN=x,2.5.4.11=#040161", same, "OU=bytes a", "CN=x")
+	f("2.5.4.3=#040161,O=Org", same, "O=Org", "CN=bytes a")
 	f("", same)
 }
 

@@ -2,7 +2,7 @@
 // because it takes minutes to build. test/conformance.sh runs it.
 module jetway/test/conformance
 
-go 1.26.0
+go 1.27.0
 
 require sigs.k8s.io/gateway-api/conformance v1.6.3
 
