@@ -185,8 +185,7 @@ func TestMembershipRestarts(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			ended := make(chan error)
 			go func() { ended <- m.Run(ctx) }()
-			time.Sleep(after)
-			synctest.Wait()
+			synctest.Sleep(after)
 			var all []string
 			for _, u := range m.router.Table().Upstreams() {
 				all = append(all, u.Member().ID+"@"+u.Member().Host)

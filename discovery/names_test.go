@@ -72,8 +72,7 @@ func TestNames(t *testing.T) {
 		defer func() { stop(); <-done }()
 		f := func(after time.Duration, want string, troubles int) {
 			t.Helper()
-			time.Sleep(after)
-			synctest.Wait()
+			synctest.Sleep(after)
 			var all []string
 			for _, m := range n.members {
 				all = append(all, m.ID+"="+m.Host+"/"+m.DNSName)

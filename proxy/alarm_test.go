@@ -24,8 +24,7 @@ func TestManyAlarms(t *testing.T) {
 			i, at := random.IntN(len(alarms)), time.Now().Add(time.Duration(1+random.IntN(400))*time.Millisecond)
 			times[i].Store(&at)
 			alarms[i].set(at)
-			time.Sleep(time.Duration(random.IntN(5)) * time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(time.Duration(random.IntN(5)) * time.Millisecond)
 		}
 		time.Sleep(time.Second)
 		for i := range times {

@@ -31,8 +31,7 @@ func TestAlarm(t *testing.T) {
 			return d, &memberConn{Conn: tcp.Conn{Conn: d}}
 		}
 		wait := func(d time.Duration) {
-			time.Sleep(d)
-			synctest.Wait()
+			synctest.Sleep(d)
 		}
 		// Many connections, one after the other, get their response in time.
 		for range 50 {

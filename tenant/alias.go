@@ -134,7 +134,7 @@ func (a *Aliases) isCache() bool { return a != nil && a.cache != nil }
 func (a *Aliases) isLive() bool { return a != nil && a.live != nil }
 
 func (a *Aliases) inLive(alias []byte) (string, error) {
-	name, outcome := findOwned(a.live, a.owned, alias)
+	name, outcome := a.live.findOwned(a.owned, alias)
 	return name, errorOf(outcome)
 }
 

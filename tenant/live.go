@@ -162,7 +162,7 @@ func (l *Live) Credentials() Credentials {
 }
 
 // findOwned returns what a Live has for an alias. It can block like Fetch.
-func findOwned[T any](l *Live, o *Owned[T], alias []byte) (value T, outcome Outcome) {
+func (l *Live) findOwned[T any](o *Owned[T], alias []byte) (value T, outcome Outcome) {
 	outcome = l.await(func() bool {
 		var owner ID
 		value, owner = o.Get(alias)

@@ -209,21 +209,21 @@ func (o *Own) replace(p *Plan) {
 	if o.has(keyRate) {
 		p.Rate, p.Burst = v.Rate, Inherit // the burst of the plan belongs to its own rate
 	}
-	take(o, keyBody, &p.Body, v.Body)
-	take(o, keyInFlight, &p.InFlight, v.InFlight)
-	take(o, keyBurst, &p.Burst, v.Burst)
-	take(o, keyWeight, &p.Weight, v.Weight)
-	take(o, keyGuaranteed, &p.Guaranteed, v.Guaranteed)
+	o.take(keyBody, &p.Body, v.Body)
+	o.take(keyInFlight, &p.InFlight, v.InFlight)
+	o.take(keyBurst, &p.Burst, v.Burst)
+	o.take(keyWeight, &p.Weight, v.Weight)
+	o.take(keyGuaranteed, &p.Guaranteed, v.Guaranteed)
 	if o.has(keyAllowFrom) {
 		p.AllowFrom, p.AllowFromDryRun = v.AllowFrom, false // the dry run of the plan belongs to its own list
 	}
-	take(o, keyDryRun, &p.AllowFromDryRun, v.AllowFromDryRun)
+	o.take(keyDryRun, &p.AllowFromDryRun, v.AllowFromDryRun)
 }
 
 func (o *Own) replaceQuota(first settingKey, q, own *Quota) {
-	take(o, first+quotaRequests, &q.Requests, own.Requests)
-	take(o, first+quotaBytes, &q.Bytes, own.Bytes)
-	take(o, first+quotaMemberTime, &q.MemberTime, own.MemberTime)
+	o.take(first+quotaRequests, &q.Requests, own.Requests)
+	o.take(first+quotaBytes, &q.Bytes, own.Bytes)
+	o.take(first+quotaMemberTime, &q.MemberTime, own.MemberTime)
 	o.replaceAmounts(first+quotaAmounts, &q.AmountQuota, &own.AmountQuota)
 }
 
@@ -232,10 +232,10 @@ func (o *Own) replaceAmounts(k settingKey, q, own *AmountQuota) {
 	if o.has(k) {
 		q.Amounts, q.ofPlan = own.Amounts, q.Amounts
 	}
-	take(o, k+1, &q.Service, own.Service)
+	o.take(k+1, &q.Service, own.Service)
 }
 
-func take[T comparable](o *Own, k settingKey, to *T, own T) {
+func (o *Own) take[T comparable](k settingKey, to *T, own T) {
 	if o.has(k) {
 		*to = own
 	}

@@ -194,7 +194,7 @@ func (r *Resolver) ClaimedHost(name []byte, client uint64, now int64) (*OwnHost,
 		return nil, Unknown
 	}
 	if l, isLive := r.ownHosts.(*Live); isLive {
-		return findOwned(l, &l.Hosts, name)
+		return l.findOwned(&l.Hosts, name)
 	}
 	if c, isCache := r.ownHosts.(*Cache); isCache {
 		found, outcome := r.hosts.find(r, c, name, client, now)

@@ -196,15 +196,15 @@ func (o *Own) Settings() Settings {
 	}
 	p := o.values
 	return Settings{
-		Body: o.valueOf(keyBody), InFlight: ifGiven(o, keyInFlight, p.InFlight), Rate: ifGiven(o, keyRate, p.Rate), Burst: ifGiven(o, keyBurst, p.Burst),
-		Weight: ifGiven(o, keyWeight, p.Weight), Guaranteed: ifGiven(o, keyGuaranteed, p.Guaranteed),
+		Body: o.valueOf(keyBody), InFlight: o.ifGiven(keyInFlight, p.InFlight), Rate: o.ifGiven(keyRate, p.Rate), Burst: o.ifGiven(keyBurst, p.Burst),
+		Weight: o.ifGiven(keyWeight, p.Weight), Guaranteed: o.ifGiven(keyGuaranteed, p.Guaranteed),
 		Daily: o.quotaSettings(keyDaily, &p.Daily), Monthly: o.quotaSettings(keyMonthly, &p.Monthly), AllowFrom: value.List(o.valueOf(keyAllowFrom)),
-		Minute: o.amountSettings(keyMinute, &p.Minute), AllowFromDryRun: ifGiven(o, keyDryRun, p.AllowFromDryRun),
+		Minute: o.amountSettings(keyMinute, &p.Minute), AllowFromDryRun: o.ifGiven(keyDryRun, p.AllowFromDryRun),
 	}
 }
 
 func (o *Own) quotaSettings(first settingKey, q *Quota) *QuotaSettings {
-	s := QuotaSettings{Requests: ifGiven(o, first, q.Requests), Bytes: o.valueOf(first + quotaBytes), MemberTime: o.valueOf(first + quotaMemberTime)}
+	s := QuotaSettings{Requests: o.ifGiven(first, q.Requests), Bytes: o.valueOf(first + quotaBytes), MemberTime: o.valueOf(first + quotaMemberTime)}
 	if amounts := o.amountSettings(first+quotaAmounts, &q.AmountQuota); amounts != nil {
 		s.AmountSettings = *amounts
 	} else if s.Requests == nil && s.Bytes+s.MemberTime == "" {
@@ -225,7 +225,7 @@ func (o *Own) amountSettings(k settingKey, q *AmountQuota) *AmountSettings {
 	return s
 }
 
-func ifGiven[T int | float64 | bool](o *Own, k settingKey, v T) *T {
+func (o *Own) ifGiven[T int | float64 | bool](k settingKey, v T) *T {
 	if !o.has(k) {
 		return nil
 	}

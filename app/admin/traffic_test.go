@@ -95,8 +95,7 @@ func TestFailingDomains(t *testing.T) {
 		synctest.Wait()
 		c := s.deps.Router.Table().Clusters()[0]
 		c.State.Unavailable.Add(10)
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		for up := range 2 {
 			if got := s.failingDomains([]ClusterView{{Domain: c.Config.Key.Domain, SubDomain: c.Config.Key.SubDomain, MembersUp: up}}); len(got) != up {
 				t.Errorf("with %d members up: %v", up, got)

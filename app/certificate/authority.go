@@ -223,8 +223,7 @@ func describe(err error) string { return describeWith("the authority says: ", er
 func describeWith(intro string, err error) string {
 	text := err.Error()
 	var p acme.Problem
-	var unreachable *url.Error
-	if errors.As(err, &unreachable) {
+	if unreachable, ok := errors.AsType[*url.Error](err); ok {
 		text = fmt.Sprintf("cannot reach %s: %v", unreachable.URL, unreachable.Err)
 	}
 	if errors.As(err, &p) && p.Detail != "" {

@@ -419,8 +419,7 @@ func printNotes(w io.Writer, notes []string) {
 }
 
 func (cl *client) connectionError(err error) error {
-	var inner *url.Error
-	if errors.As(err, &inner) {
+	if inner, ok := errors.AsType[*url.Error](err); ok {
 		err = inner.Err
 	}
 	var unknown x509.UnknownAuthorityError

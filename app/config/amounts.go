@@ -22,12 +22,12 @@ func amountsKind(isCost bool) kind {
 		var amount string
 		var value int64
 		if isCost && n.Kind == yaml.ScalarNode {
-			if readValue(d, n, k.name, number, &value) {
+			if d.readValue(n, k.name, number, &value) {
 				all[tenant.Cost] = value
 			}
 		} else if d.isSection(n, "the section "+k.name) {
 			for at, text := range entries(n) {
-				if readValue(d, at, k.name, textKind("name", tenant.ParseAmountName), &amount) && readValue(d, text, amount, number, &value) {
+				if d.readValue(at, k.name, textKind("name", tenant.ParseAmountName), &amount) && d.readValue(text, amount, number, &value) {
 					all[amount], d.amountNames = value, append(d.amountNames, at)
 				}
 			}

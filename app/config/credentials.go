@@ -89,7 +89,7 @@ func (d *decoder) readTexts(name string, n *yaml.Node) []string {
 	}
 	texts := make([]string, len(elements))
 	for i, element := range elements {
-		if readValue(d, element, name, textKind("text", parseText), &texts[i]) && texts[i] == "" {
+		if d.readValue(element, name, textKind("text", parseText), &texts[i]) && texts[i] == "" {
 			d.problem(element, "a value of "+quote(name)+" is empty", "a text")
 		}
 	}

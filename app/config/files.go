@@ -270,8 +270,7 @@ func readSaved(path string) (string, error) {
 
 // unreadableError keeps the cause only if it is a failure of the system, and so no mistake in the file.
 func unreadableError(err error) error {
-	var p *fs.PathError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		err = p.Err
 	}
 	if files.IsShortage(err) || errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ESTALE) {

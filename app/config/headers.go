@@ -169,7 +169,7 @@ func (l *headerList) read(name, value *yaml.Node, add bool) (h filter.Header, ok
 		l.problem(name, quote(h.Name)+" cannot be the name of a header", "a name such as X-Frame-Options")
 		return h, false
 	}
-	return h, l.check(h, name) && readValue(l.decoder, value, l.key.name, textKind("text", parseText), &h.Value) && l.check(h, value)
+	return h, l.check(h, name) && l.decoder.readValue(value, l.key.name, textKind("text", parseText), &h.Value) && l.check(h, value)
 }
 
 func (l *headerList) check(h filter.Header, at *yaml.Node) bool {

@@ -65,7 +65,7 @@ func conditionsKind(ofHeaders bool, parse func(string) (string, error)) kind {
 			}
 			if _, twice := all[name]; twice || name == "" || ofHeaders && !isWord(name, "-_") {
 				d.problem(at, quote(at.Value)+" cannot be a name in "+k.name, "plain names, each once")
-			} else if readValue(d, value, k.name, textKind("text", parse), &text) {
+			} else if d.readValue(value, k.name, textKind("text", parse), &text) {
 				all[name] = text
 			} else if d.isPrinted { // a mask is no regular expression, but the condition must stay
 				all[name] = regexp.QuoteMeta(maskedText)

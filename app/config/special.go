@@ -19,7 +19,7 @@ import (
 // This file has the sections whose keys are not fields, see kind.read.
 
 // readValue reads a value that is in no struct with keys.
-func readValue[T any](d *decoder, n *yaml.Node, name string, k kind, to *T) bool {
+func (d *decoder) readValue[T any](n *yaml.Node, name string, k kind, to *T) bool {
 	return d.scalar(&key{name: name, kind: k, required: true}, n, reflect.ValueOf(to).Elem())
 }
 
@@ -28,14 +28,14 @@ func readValue[T any](d *decoder, n *yaml.Node, name string, k kind, to *T) bool
 func readBalance(d *decoder, _ *key, n *yaml.Node, _, owner any) {
 	c := owner.(*balancer.ClusterConfig)
 	if n.Kind != yaml.MappingNode {
-		if readValue(d, n, "balance", textKind("policy", parsePolicy), &c.Balance) {
+		if d.readValue(n, "balance", textKind("policy", parsePolicy), &c.Balance) {
 			c.HashBy = ""
 		}
 		return
 	}
 	for name, by := range entries(n) {
 		if slices.Contains(policyNames(true), name.Value) && len(n.Content) == 2 {
-			if readValue(d, by, name.Value, textKind("text", parseHashBy), &c.HashBy) {
+			if d.readValue(by, name.Value, textKind("text", parseHashBy), &c.HashBy) {
 				c.Balance = name.Value
 			}
 			return
@@ -103,7 +103,7 @@ func readPortMappings(d *decoder, _ *key, n *yaml.Node, field, _ any) {
 			continue
 		}
 		var to uint16
-		if readValue(d, value, "port_mapping", newKind("port", parsePort, nil), &to) {
+		if d.readValue(value, "port_mapping", newKind("port", parsePort, nil), &to) {
 			*ports = append(*ports, balancer.PortMapping{PublicPort: from, MemberPort: to})
 		}
 	}
@@ -133,7 +133,7 @@ func readEnvironment(d *decoder, _ *key, n *yaml.Node, field, _ any) {
 			continue
 		}
 		var text string
-		if readValue(d, value, "environment", textKind("text", parseText), &text) {
+		if d.readValue(value, "environment", textKind("text", parseText), &text) {
 			all[name.Value] = text
 		}
 	}

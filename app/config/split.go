@@ -29,7 +29,7 @@ func splitKind() kind {
 		split, valid := balancer.Split{}, true
 		for at, value := range entries(n) {
 			p := balancer.Portion{Domain: at.Value}
-			valid = readValue(d, value, k.name, weight, &p.Weight) && valid
+			valid = d.readValue(value, k.name, weight, &p.Weight) && valid
 			split = append(split, p)
 		}
 		if valid && !slices.ContainsFunc(split, func(p balancer.Portion) bool { return p.Weight > 0 }) {

@@ -123,14 +123,14 @@ func (d *decoder) checkPlans(plans []tenant.Plan) {
 			}
 			holder[n] = p.Name
 		}
-		inheritIfMissing(d, &p.Body)
-		inheritIfMissing(d, &p.InFlight)
-		inheritIfMissing(d, &p.Rate)
-		inheritIfMissing(d, &p.Burst)
+		d.inheritIfMissing(&p.Body)
+		d.inheritIfMissing(&p.InFlight)
+		d.inheritIfMissing(&p.Rate)
+		d.inheritIfMissing(&p.Burst)
 	}
 }
 
-func inheritIfMissing[T int | int64 | float64](d *decoder, limit *T) {
+func (d *decoder) inheritIfMissing[T int | int64 | float64](limit *T) {
 	if d.at(limit) == nil {
 		*limit = tenant.Inherit
 	}

@@ -52,10 +52,10 @@ func (lb *loadBalancer) restoreCredentials(dir string) {
 	if lb.before != nil && len(lb.before.IssuerKeys) > 0 { // a full disk lacks them
 		lb.filters.Issuers.Restore(lb.before.IssuerKeys)
 		lb.credentials.issuers = neverSaved
-	} else if v, ok := readState[savedIssuers](lb, dir, issuerKeysFile, "tokens are refused until their issuer responds"); ok {
+	} else if v, ok := lb.readState[savedIssuers](dir, issuerKeysFile, "tokens are refused until their issuer responds"); ok {
 		lb.filters.Issuers.Restore(v.Issuers)
 	}
-	v, _ := readState[savedLeftKeys](lb, dir, leftKeysFile, "a new tenant can get the API keys of an earlier one with its name")
+	v, _ := lb.readState[savedLeftKeys](dir, leftKeysFile, "a new tenant can get the API keys of an earlier one with its name")
 	lb.tenants.revoked.RestoreLeft(v.Left)
 	lb.credentials.revoked = lb.tenants.revoked.Changes()
 }
@@ -72,7 +72,7 @@ func (lb *loadBalancer) shareIssuerKeys() {
 	}
 }
 
-func readState[T any](lb *loadBalancer, dir, name, effect string) (v T, ok bool) {
+func (lb *loadBalancer) readState[T any](dir, name, effect string) (v T, ok bool) {
 	if dir == "" {
 		return v, false
 	}

@@ -207,15 +207,13 @@ func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
 		follow()
 	}
 	result := &admin.Reload{Time: time.Now(), OK: err == nil, Losses: strings.Join(losses, "; ")}
-	var large largeChange
-	if errors.As(err, &large) {
+	if _, ok := errors.AsType[largeChange](err); ok {
 		result = &admin.Reload{Time: r.lastResult.Load().Time, OK: true, PendingChange: err.Error()}
 		r.log.Warn().Str("file", r.current.Load().File).Str("change", err.Error()).
 			Msg("a large change of the configuration is waiting; check the file, then run jetway reload")
 	} else if err != nil {
 		result.Error = err.Error()
-		var restart restartNeeded
-		if errors.As(err, &restart) {
+		if restart, ok := errors.AsType[restartNeeded](err); ok {
 			result.KeysNeedingRestart = restart.keys
 		}
 		if isRepeat := wasShort && files.IsShortage(err) && cause == causeFileChanged; !isRepeat {

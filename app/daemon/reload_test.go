@@ -251,8 +251,7 @@ func TestReloadOnFileChange(t *testing.T) {
 		go func() { done <- r.Run(ctx) }()
 		count := func(seconds int, reloaded, failed int) {
 			t.Helper()
-			time.Sleep(time.Duration(seconds) * time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Duration(seconds) * time.Second)
 			a := strings.Count(r.log.String(), `"configuration reloaded"`)
 			b := strings.Count(r.log.String(), `"configuration not reloaded`)
 			if a != reloaded || b != failed {
@@ -284,8 +283,7 @@ func TestReloadAfterShortage(t *testing.T) {
 		r := newReloadFixture(t)
 		f := func(code string) {
 			t.Helper()
-			time.Sleep(5 * time.Second)
-			synctest.Wait()
+			synctest.Sleep(5 * time.Second)
 			if strings.Count(r.log.String(), code) != 1 {
 				t.Errorf("want %s once:\n%s", code, r.log.String())
 			}

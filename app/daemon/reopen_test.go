@@ -23,8 +23,7 @@ func TestFailedReopenIsRepeated(t *testing.T) {
 			return nil
 		}, zerolog.New(&log))
 		asked <- syscall.SIGUSR1
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if calls != 4 || strings.Count(log.String(), "cannot reopen") != 1 || strings.Count(log.String(), "reopened") != 1 {
 			t.Errorf("%d attempts, want 4; log:\n%s", calls, log.String())
 		}

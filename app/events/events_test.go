@@ -60,8 +60,7 @@ func TestEventBurst(t *testing.T) {
 		for i := range 8000 {
 			log.Info().Str("domain", fmt.Sprintf("d%d", i%40)).Int("n", i).Msg("member is back")
 		}
-		time.Sleep(burstLength)
-		synctest.Wait()
+		synctest.Sleep(burstLength)
 		list, newest, _ := e.After(0, bytes.Clone)
 		if want := 1 + 40*(burstMax+1); len(list) != want || list[0].Message != "jetway started" || newest != list[len(list)-1].ID {
 			t.Fatalf("%d events, want %d", len(list), want)

@@ -54,34 +54,34 @@ func network(s string) (netip.Prefix, error) {
 }
 
 func (r reader) readAccess() {
-	r.allow = read(r, "allowlist-source-range", listOf(network))
-	if old := read(r, "whitelist-source-range", listOf(network)); r.allow == nil {
+	r.allow = r.read("allowlist-source-range", listOf(network))
+	if old := r.read("whitelist-source-range", listOf(network)); r.allow == nil {
 		r.allow = old
 	} else if old != nil && !slices.Equal(old, r.allow) {
 		r.reject(nginxPrefix+"whitelist-source-range", "", errors.New("it differs from allowlist-source-range"))
 	}
-	r.deny = read(r, "denylist-source-range", listOf(network))
-	r.authURL, r.signIn, r.authHeaders = read(r, "auth-url", anyText), read(r, "auth-signin", anyText), read(r, "auth-response-headers", listOf(plain("-_")))
-	r.signInParam = cmp.Or(read(r, "auth-signin-redirect-param", plain("-_")), "rd")
-	read(r, "auth-method", oneOf("GET"))
+	r.deny = r.read("denylist-source-range", listOf(network))
+	r.authURL, r.signIn, r.authHeaders = r.read("auth-url", anyText), r.read("auth-signin", anyText), r.read("auth-response-headers", listOf(plain("-_")))
+	r.signInParam = cmp.Or(r.read("auth-signin-redirect-param", plain("-_")), "rd")
+	r.read("auth-method", oneOf("GET"))
 	r.flag("enable-global-auth", true) // see annotationsOf
 	r.flag("auth-always-set-cookie", false)
 	r.authSnippet = r.snippet("auth-snippet", inLogin)
-	read(r, "auth-request-redirect", func(s string) (string, error) {
+	r.read("auth-request-redirect", func(s string) (string, error) {
 		r.authSnippet = r.authSnippet.and(nil)
 		return s, r.authSnippet.addRequestHeader("X-Auth-Request-Redirect", s)
 	})
-	if read(r, "auth-type", oneOf("basic")) != "" {
-		r.usersAreKeys = read(r, "auth-secret-type", oneOf("auth-file", "auth-map")) == "auth-map"
-		if r.usersSecret, r.realm = read(r, "auth-secret", plain("/.-")), read(r, "auth-realm", anyText); r.usersSecret == "" {
+	if r.read("auth-type", oneOf("basic")) != "" {
+		r.usersAreKeys = r.read("auth-secret-type", oneOf("auth-file", "auth-map")) == "auth-map"
+		if r.usersSecret, r.realm = r.read("auth-secret", plain("/.-")), r.read("auth-realm", anyText); r.usersSecret == "" {
 			r.reject(nginxPrefix+"auth-type", "basic", errors.New("auth-secret is missing"))
 		}
 		r.filters.RequestHeaders = append(r.filters.RequestHeaders, filter.Header{Name: "Authorization"}) // some applications would take it for one of theirs
 	}
 	if r.authURL != "" && r.usersSecret != "" || r.hasLogin() && r.dialect == nil {
-		read(r, "satisfy", oneOf("all")) // Jetway wants all then, which keeps out more
+		r.read("satisfy", oneOf("all")) // Jetway wants all then, which keeps out more
 	} else {
-		r.rangeOrLogin = read(r, "satisfy", oneOf("all", "any")) == "any" && r.hasLogin()
+		r.rangeOrLogin = r.read("satisfy", oneOf("all", "any")) == "any" && r.hasLogin()
 	}
 }
 
@@ -102,16 +102,16 @@ func (p *parsedIngress) accessList(ofSnippets []balancer.Access) (list []balance
 // readMemberTLS reads how to connect to pods with HTTPS. As in ingress-nginx, they are not verified by default.
 func (r reader) readMemberTLS() {
 	t := &r.options.TLS
-	verify, name := read(r, "proxy-ssl-verify", oneOf("on", "off")) == "on", read(r, "proxy-ssl-name", plain(".-"))
-	read(r, "proxy-ssl-server-name", oneOf("on", "off"))
-	read(r, "proxy-ssl-verify-depth", number)
-	read(r, "proxy-ssl-protocols", func(s string) (string, error) {
+	verify, name := r.read("proxy-ssl-verify", oneOf("on", "off")) == "on", r.read("proxy-ssl-name", plain(".-"))
+	r.read("proxy-ssl-server-name", oneOf("on", "off"))
+	r.read("proxy-ssl-verify-depth", number)
+	r.read("proxy-ssl-protocols", func(s string) (string, error) {
 		if !containsOneOf(s, "TLSv1.2", "TLSv1.3") {
 			return "", errors.New("TLSv1.2 or TLSv1.3")
 		}
 		return s, nil
 	})
-	if secret := read(r, "proxy-ssl-secret", plain("/.-")); r.options.HTTPS {
+	if secret := r.read("proxy-ssl-secret", plain("/.-")); r.options.HTTPS {
 		t.Insecure, t.ServerName, r.tlsSecret = !verify, name, secret
 	}
 }
@@ -191,7 +191,7 @@ func (t *translation) secretOf(in *ingress, name string) (*secret, *fault) {
 		return nil, faultf("Refused", "the Ingress is not served: no ReferenceGrant lets it use the Secret %s/%s", namespace, name).
 			remedy("copy the Secret into the namespace of the Ingress, or add a ReferenceGrant")
 	}
-	if s := find(t, "Secret", t.Secrets, namespace+"/"+name); s != nil {
+	if s := t.find("Secret", t.Secrets, namespace+"/"+name); s != nil {
 		return s, nil
 	}
 	return nil, faultf("Refused", "the Ingress is not served: there is no Secret %s/%s", namespace, name).remedy("create the Secret")

@@ -94,7 +94,7 @@ func parseIngress(in *ingress, d *dialect) *parsedIngress {
 		r.readClientAuth()
 		r.readSnippets(in)
 		if d != nil {
-			r.ciphers = read(r, "ssl-ciphers", cipherSuites)
+			r.ciphers = r.read("ssl-ciphers", cipherSuites)
 		}
 		r.options.seal()
 	}
@@ -247,7 +247,7 @@ func wayOutFor(name string, why error) string {
 }
 
 // read returns the value of an annotation; if it is missing or wrong, that of the ConfigMap or else the zero value.
-func read[T any](r reader, name string, parse func(string) (T, error)) (none T) {
+func (r reader) read[T any](name string, parse func(string) (T, error)) (none T) {
 	text, ok := r.left[nginxPrefix+name]
 	if delete(r.left, nginxPrefix+name); !ok {
 		return none
@@ -350,7 +350,7 @@ func size(s string) (int64, error) {
 
 // flag reads true or false.
 func (r reader) flag(name string, missing bool) bool {
-	return missing != read(r, name, func(s string) (differs bool, _ error) {
+	return missing != r.read(name, func(s string) (differs bool, _ error) {
 		on, err := strconv.ParseBool(s) // as ingress-nginx: "no" does not end a redirect to HTTPS
 		if err != nil {
 			return false, errors.New("true or false")
@@ -360,7 +360,7 @@ func (r reader) flag(name string, missing bool) bool {
 }
 
 func (r reader) readPaths() {
-	r.rewrite, r.memberHost = read(r, "rewrite-target", anyText), read(r, "upstream-vhost", func(s string) (string, error) {
+	r.rewrite, r.memberHost = r.read("rewrite-target", anyText), r.read("upstream-vhost", func(s string) (string, error) {
 		if s == "$host" || s == "$http_host" || s == "$best_http_host" {
 			return "", nil
 		}
@@ -370,7 +370,7 @@ func (r reader) readPaths() {
 	r.useRegex = r.flag("use-regex", false)
 	r.regex = r.useRegex || r.rewrite != ""
 	r.plainHTTP, r.forceHTTPS = !r.flag("ssl-redirect", true), r.flag("force-ssl-redirect", false)
-	r.aliases = read(r, "server-alias", listOf(func(s string) (string, error) {
+	r.aliases = r.read("server-alias", listOf(func(s string) (string, error) {
 		if !isPlain(strings.TrimPrefix(s, "*."), ".-") || s[0] == '.' {
 			return "", errors.New("host names")
 		}
@@ -382,16 +382,16 @@ func (r reader) readPaths() {
 		r.forceHTTPS = r.forceHTTPS || !allowed
 		delete(r.left, plainAnnotation)
 	}
-	if prefix := read(r, "x-forwarded-prefix", plain("/._-~")); prefix != "" {
+	if prefix := r.read("x-forwarded-prefix", plain("/._-~")); prefix != "" {
 		r.filters.RequestHeaders = filter.RequestHeaders{{Name: "X-Forwarded-Prefix", Value: prefix}}
 	}
-	r.appRoot = read(r, "app-root", func(url string) (*filter.Redirect, error) { return parseRedirect(withGroups(url, 0), "302", false) })
+	r.appRoot = r.read("app-root", func(url string) (*filter.Redirect, error) { return parseRedirect(withGroups(url, 0), "302", false) })
 	if r.appRoot != nil && r.appRoot.URL == "/?" {
 		r.appRoot = nil
 	}
 	for _, kind := range [][2]string{{"permanent-redirect", "301"}, {"temporal-redirect", "302"}} {
-		status := cmp.Or(read(r, kind[0]+"-code", oneOf("301", "302", "303", "307", "308")), kind[1])
-		if url := read(r, kind[0], func(url string) (string, error) {
+		status := cmp.Or(r.read(kind[0]+"-code", oneOf("301", "302", "303", "307", "308")), kind[1])
+		if url := r.read(kind[0], func(url string) (string, error) {
 			_, err := parseRedirect(variables{"n", "i", "s", "1"}.replaceIn(url), status, false)
 			return url, err
 		}); url != "" {
@@ -402,16 +402,16 @@ func (r reader) readPaths() {
 
 func (r reader) readCORS() {
 	names := func(name, missing string) []string {
-		if list := read(r, name, listOf(plain("-_*"))); list != nil {
+		if list := r.read(name, listOf(plain("-_*"))); list != nil {
 			return list
 		}
 		return strings.Fields(missing)
 	}
 	_, listed := r.left[nginxPrefix+"cors-allow-origin"]
-	c := &filter.CORS{AllowOrigins: read(r, "cors-allow-origin", listOf(parseOrigin)),
+	c := &filter.CORS{AllowOrigins: r.read("cors-allow-origin", listOf(parseOrigin)),
 		AllowMethods:  names("cors-allow-methods", "GET PUT POST DELETE PATCH OPTIONS"),
 		AllowHeaders:  names("cors-allow-headers", "DNT Keep-Alive User-Agent X-Requested-With If-Modified-Since Cache-Control Content-Type Range Authorization"),
-		ExposeHeaders: names("cors-expose-headers", ""), AllowCredentials: r.flag("cors-allow-credentials", true), MaxAge: cmp.Or(read(r, "cors-max-age", seconds), 20*24*time.Hour)}
+		ExposeHeaders: names("cors-expose-headers", ""), AllowCredentials: r.flag("cors-allow-credentials", true), MaxAge: cmp.Or(r.read("cors-max-age", seconds), 20*24*time.Hour)}
 	if !listed {
 		c.AllowOrigins = []string{"*"}
 	}
@@ -438,9 +438,9 @@ func withoutUselessStar(c *filter.CORS) *filter.CORS {
 }
 
 func (r reader) readCanary() {
-	c := &canaryRules{header: read(r, "canary-by-header", plain("-_")), value: read(r, "canary-by-header-value", notTooLong(anyText)),
-		cookie: read(r, "canary-by-cookie", notTooLong(plain("-_."))), weight: read(r, "canary-weight", number), total: cmp.Or(read(r, "canary-weight-total", number), 100),
-		pattern: read(r, "canary-by-header-pattern", expression)}
+	c := &canaryRules{header: r.read("canary-by-header", plain("-_")), value: r.read("canary-by-header-value", notTooLong(anyText)),
+		cookie: r.read("canary-by-cookie", notTooLong(plain("-_."))), weight: r.read("canary-weight", number), total: cmp.Or(r.read("canary-weight-total", number), 100),
+		pattern: r.read("canary-by-header-pattern", expression)}
 	if r.flag("canary", false) {
 		r.canary, c.price = c, priceOfPattern(c.pattern)+int64(len(c.value)+2*len(c.cookie))*stepPrice
 	}

@@ -101,7 +101,7 @@ func faultf(reason, format string, args ...any) *fault {
 
 // servicePort finds a port of a Service by its name, or else by its number.
 func (t *translation) servicePort(key, name string, number int) (*service, *servicePort, *fault) {
-	s := find(t, "Service", t.Services, key)
+	s := t.find("Service", t.Services, key)
 	switch {
 	case s == nil:
 		return nil, nil, faultf("BackendNotFound", "there is no Service %s", key).harmless().about("Service")

@@ -74,7 +74,7 @@ func (t *translation) chooseCertificates() {
 
 // certificate returns the certificate and key in a Secret.
 func (t *translation) certificate(key string) (*tls.Certificate, error) {
-	s := find(t, "Secret", t.Secrets, key)
+	s := t.find("Secret", t.Secrets, key)
 	if s == nil {
 		return nil, fmt.Errorf("there is no Secret %s", key)
 	}

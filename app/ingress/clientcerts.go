@@ -28,10 +28,10 @@ func (r reader) readClientAuth() {
 	before := r.refused
 	r.refused = false
 	_, named := r.left[nginxPrefix+"auth-tls-secret"]
-	mode := read(r, "auth-tls-verify-client", oneOf("on", "off", "optional", "optional_no_ca"))
-	a := &clientAuth{secret: read(r, "auth-tls-secret", plain("/.-")), settings: filter.ClientCert{Optional: strings.HasPrefix(mode, "optional"), AnyIssuer: mode == "optional_no_ca",
-		Intermediates: cmp.Or(read(r, "auth-tls-verify-depth", number), 1), SendWhole: r.flag("auth-tls-pass-certificate-to-upstream", false),
-		Subject: read(r, "auth-tls-match-cn", expression), ErrorPage: read(r, "auth-tls-error-page", func(s string) (string, error) {
+	mode := r.read("auth-tls-verify-client", oneOf("on", "off", "optional", "optional_no_ca"))
+	a := &clientAuth{secret: r.read("auth-tls-secret", plain("/.-")), settings: filter.ClientCert{Optional: strings.HasPrefix(mode, "optional"), AnyIssuer: mode == "optional_no_ca",
+		Intermediates: cmp.Or(r.read("auth-tls-verify-depth", number), 1), SendWhole: r.flag("auth-tls-pass-certificate-to-upstream", false),
+		Subject: r.read("auth-tls-match-cn", expression), ErrorPage: r.read("auth-tls-error-page", func(s string) (string, error) {
 			if strings.ContainsAny(s, "$ \r\n") || !strings.HasPrefix(s, "http://") && !strings.HasPrefix(s, "https://") {
 				return "", errors.New("a URL without variables")
 			}

@@ -71,7 +71,7 @@ func (t *translation) readDialect() *dialect {
 func (t *translation) settingsMap(name string) (map[string]string, error) {
 	own, _ := kubernetes.SplitName(t.settings.NginxConfigMap, t.namespace)
 	namespace, name := kubernetes.SplitName(name, own)
-	if m := find(t, "Settings", t.NginxSettings, namespace+"/"+name); m != nil && namespace == own {
+	if m := t.find("Settings", t.NginxSettings, namespace+"/"+name); m != nil && namespace == own {
 		return m.Data, nil
 	}
 	return nil, fmt.Errorf("there is no ConfigMap %s in the namespace %s", name, own)

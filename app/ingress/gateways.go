@@ -106,7 +106,7 @@ func (t *translation) acceptClasses() map[string]bool {
 		if c.Status.SupportedFeatures == nil && slices.Equal(c.Status.Conditions, after.Conditions) { // older versions of the API drop them
 			continue
 		}
-		setStatus(t, gatewayAPI, "gatewayclasses", &c.Metadata, c.Status, after)
+		t.setStatus(gatewayAPI, "gatewayclasses", &c.Metadata, c.Status, after)
 	}
 	return classes
 }
@@ -217,7 +217,7 @@ func (t *translation) setGatewayStatus(g *gatewayState) {
 		if t.note(p.kind, p.meta, f); f == nil {
 			sets++
 		}
-		setStatus(t, gatewayAPI, "listenersets", p.meta, p.set.Status, t.statusOf(p, p.set.Status, holds("Accepted", f), holds("Programmed", f)))
+		t.setStatus(gatewayAPI, "listenersets", p.meta, p.set.Status, t.statusOf(p, p.set.Status, holds("Accepted", f), holds("Programmed", f)))
 	}
 	own := g.parents[0]
 	invalid := slices.DeleteFunc(slices.Clone(own.listeners), func(l *listener) bool { return l.refused == nil })
@@ -247,7 +247,7 @@ func (t *translation) setGatewayStatus(g *gatewayState) {
 	if len(g.parents) == 1 && before.AttachedListenerSets == nil { // older versions of the API drop it
 		before.AttachedListenerSets = after.AttachedListenerSets
 	}
-	setStatus(t, gatewayAPI, "gateways", &g.Metadata, before, after)
+	t.setStatus(gatewayAPI, "gateways", &g.Metadata, before, after)
 }
 
 func (t *translation) addressesOf(g *gatewayState) (list []gatewayAddress) {

@@ -120,7 +120,7 @@ func (t *translation) setAddresses(in *ingress, own []balancerAddress, isRefused
 		want.LoadBalancer.Ingress = slices.DeleteFunc(slices.Clone(have), func(a balancerAddress) bool { return slices.Contains(own, a) })
 	}
 	if own != nil && !slices.Equal(have, want.LoadBalancer.Ingress) {
-		writeStatus(t, ingressAPI, "ingresses", &in.Metadata, want)
+		t.writeStatus(ingressAPI, "ingresses", &in.Metadata, want)
 	}
 }
 

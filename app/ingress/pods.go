@@ -17,25 +17,25 @@ import (
 const burstFactor = 5
 
 func (r reader) readLimits(in *ingress) {
-	timeout := func(name string) balancer.Timeout { return balancer.Timeout(read(r, name, seconds)) }
+	timeout := func(name string) balancer.Timeout { return balancer.Timeout(r.read(name, seconds)) }
 	t := &r.route.Timeouts
 	t.Connect, t.Idle, t.ResponseHeader = timeout("proxy-connect-timeout"), timeout("proxy-send-timeout"), timeout("proxy-read-timeout")
 	t.ResponseIdle, t.UpgradeIdle = t.ResponseHeader, t.ResponseHeader
-	r.route.Body = read(r, "proxy-body-size", size)
+	r.route.Body = r.read("proxy-body-size", size)
 	for name, usual := range map[string]string{"proxy-buffering": "off", "proxy-request-buffering": "off", "proxy-http-version": "1.1"} { // Jetway never buffers
 		if strings.EqualFold(r.left[nginxPrefix+name], usual) {
 			delete(r.left, nginxPrefix+name)
 		}
 	}
-	perSecond, perMinute := read(r, "limit-rps", number), read(r, "limit-rpm", number)
+	perSecond, perMinute := r.read("limit-rps", number), r.read("limit-rpm", number)
 	if r.dialect == nil {
 		a, b := float64(perSecond), float64(perMinute)/60
 		r.route.SourceRate = min(cmp.Or(a, b), cmp.Or(b, a))
 		return
 	}
-	factor := min(cmp.Or(read(r, "limit-burst-multiplier", number), burstFactor), 1e6)
-	limit := &balancer.SourceLimit{Counts: r.dialect.counts, Scope: in.Key(), Exempt: slices.Concat(read(r, "limit-allowlist", listOf(network)), read(r, "limit-whitelist", listOf(network)))}
-	if limit.InFlight = read(r, "limit-connections", number); limit.InFlight > 0 {
+	factor := min(cmp.Or(r.read("limit-burst-multiplier", number), burstFactor), 1e6)
+	limit := &balancer.SourceLimit{Counts: r.dialect.counts, Scope: in.Key(), Exempt: slices.Concat(r.read("limit-allowlist", listOf(network)), r.read("limit-whitelist", listOf(network)))}
+	if limit.InFlight = r.read("limit-connections", number); limit.InFlight > 0 {
 		r.limit = limit
 	}
 	for i, n := range []int{perSecond, perMinute} {
@@ -47,19 +47,19 @@ func (r reader) readLimits(in *ingress) {
 
 func (r reader) readBackend() {
 	o := &r.options
-	protocol := read(r, "backend-protocol", oneOf("HTTP", "HTTPS", "GRPC", "GRPCS", "AUTO_HTTP"))
+	protocol := r.read("backend-protocol", oneOf("HTTP", "HTTPS", "GRPC", "GRPCS", "AUTO_HTTP"))
 	o.HTTPS, o.HTTP2 = strings.HasSuffix(protocol, "S"), strings.HasPrefix(protocol, "GRPC")
 	r.readMemberTLS()
-	o.Balance = map[string]string{"round_robin": "round_robin", "ewma": "peak_ewma"}[read(r, "load-balance", anyText)] // ingress-nginx ignores all others
-	if o.HashParts = read(r, "upstream-hash-by", hashParts); o.HashParts != nil {
+	o.Balance = map[string]string{"round_robin": "round_robin", "ewma": "peak_ewma"}[r.read("load-balance", anyText)] // ingress-nginx ignores all others
+	if o.HashParts = r.read("upstream-hash-by", hashParts); o.HashParts != nil {
 		o.Balance = "hash"
 	}
-	o.Sticky = read(r, "affinity", oneOf("cookie")) != ""
-	read(r, "affinity-mode", oneOf("balanced", "persistent")) // sessions always stay
-	read(r, "session-cookie-hash", anyText)                   // ingress-nginx has ignored it since 0.24
-	cookie := balancer.StickyCookie{Name: read(r, "session-cookie-name", plain("-_.")), Path: read(r, "session-cookie-path", plain("/._-~")),
-		Domain: strings.ToLower(strings.TrimPrefix(read(r, "session-cookie-domain", plain(".-")), ".")), SameSite: read(r, "session-cookie-samesite", oneOf("Lax", "Strict", "None")),
-		MaxAge: cmp.Or(read(r, "session-cookie-max-age", seconds), read(r, "session-cookie-expires", seconds))}
+	o.Sticky = r.read("affinity", oneOf("cookie")) != ""
+	r.read("affinity-mode", oneOf("balanced", "persistent")) // sessions always stay
+	r.read("session-cookie-hash", anyText)                   // ingress-nginx has ignored it since 0.24
+	cookie := balancer.StickyCookie{Name: r.read("session-cookie-name", plain("-_.")), Path: r.read("session-cookie-path", plain("/._-~")),
+		Domain: strings.ToLower(strings.TrimPrefix(r.read("session-cookie-domain", plain(".-")), ".")), SameSite: r.read("session-cookie-samesite", oneOf("Lax", "Strict", "None")),
+		MaxAge: cmp.Or(r.read("session-cookie-max-age", seconds), r.read("session-cookie-expires", seconds))}
 	r.cookie = balancer.CookieFlags{AlwaysSecure: r.flag("session-cookie-secure", false), SparesOldBrowsers: r.flag("session-cookie-conditional-samesite-none", false)}
 	if o.Sticky {
 		o.Cookie = cookie
@@ -92,8 +92,8 @@ func hashParts(s string) (parts []string, _ error) {
 }
 
 func (r reader) readErrorPages() {
-	r.fallback = read(r, "default-backend", plain("-"))
-	r.errorCodes = read(r, "custom-http-errors", listOf(func(s string) (int, error) {
+	r.fallback = r.read("default-backend", plain("-"))
+	r.errorCodes = r.read("custom-http-errors", listOf(func(s string) (int, error) {
 		if n, _ := number(s); n >= 400 && n <= 599 {
 			return n, nil
 		}

@@ -58,9 +58,9 @@ func (t *translation) authorities(from reference, refs []reference, wrongKind st
 		}
 		key, f := t.resolve(from, ref, kind, wrongKind)
 		if f == nil && kind == "Secret" {
-			pem = string(cmp.Or(find(t, kind, t.Secrets, key), new(secret)).Data.CA)
+			pem = string(cmp.Or(t.find(kind, t.Secrets, key), new(secret)).Data.CA)
 		} else if f == nil {
-			pem = cmp.Or(find(t, kind, t.ConfigMaps, key), new(configMap)).Data.CA
+			pem = cmp.Or(t.find(kind, t.ConfigMaps, key), new(configMap)).Data.CA
 		}
 		if f == nil && !x509.NewCertPool().AppendCertsFromPEM([]byte(pem)) {
 			f = faultf("InvalidCACertificateRef", "there is no %s %s with a certificate in its key ca.crt", kind, key)
@@ -77,7 +77,7 @@ func (t *translation) selects(f *namespaceFilter, missing, own, other string) bo
 	if from := cmp.Or(f.From, missing); from != "Selector" {
 		return from == "All" || from == "Same" && own == other
 	}
-	n := find(t, "Namespace", t.Namespaces, "/"+other)
+	n := t.find("Namespace", t.Namespaces, "/"+other)
 	if n == nil || f.Selector == nil {
 		return false
 	}

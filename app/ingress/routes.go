@@ -86,7 +86,7 @@ func (t *translation) setRouteStatus(kind string, r *route, list []verdict) {
 		}
 		own = append(own, statusEntry{ParentRef: v.ref, Conditions: conditions})
 	}
-	setStatus(t, gatewayAPI, strings.ToLower(kind)+"s", &r.Metadata, r.Status, routeStatus{t.entries(&r.Metadata, r.Status.Parents, own)})
+	t.setStatus(gatewayAPI, strings.ToLower(kind)+"s", &r.Metadata, r.Status, routeStatus{t.entries(&r.Metadata, r.Status.Parents, own)})
 }
 
 // attach adds a route to the listeners of one parent. added has the hosts that have its rules already.

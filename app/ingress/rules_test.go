@@ -64,7 +64,7 @@ func TestMirrorOfBackendIsReported(t *testing.T) {
 func TestWrongAnnotationKeepsDefault(t *testing.T) {
 	d := &dialect{defaults: map[string]string{nginxPrefix + "proxy-read-timeout": "5"}}
 	r := reader{&parsedIngress{dialect: d}, map[string]string{nginxPrefix + "proxy-read-timeout": "long"}}
-	if got := read(r, "proxy-read-timeout", strconv.Atoi); got != 5 || len(r.faults) != 1 {
+	if got := r.read("proxy-read-timeout", strconv.Atoi); got != 5 || len(r.faults) != 1 {
 		t.Errorf("got %d, with %v", got, r.faults)
 	}
 }

@@ -412,7 +412,7 @@ func (r reader) readSnippets(in *ingress) {
 
 // snippet returns nil if there is none.
 func (r reader) snippet(name string, in block) *snippet {
-	text := read(r, name, anyText)
+	text := r.read(name, anyText)
 	if text == "" {
 		return nil
 	}

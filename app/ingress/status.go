@@ -131,14 +131,14 @@ func (t *translation) entries(m *metadata, before, own []statusEntry) []statusEn
 }
 
 // setStatus notes that an object needs another status, unless it has this one.
-func setStatus[S any](t *translation, api, plural string, m *metadata, before, after S) {
+func (t *translation) setStatus[S any](api, plural string, m *metadata, before, after S) {
 	if !reflect.DeepEqual(before, after) {
-		writeStatus(t, api, plural, m, after)
+		t.writeStatus(api, plural, m, after)
 	}
 }
 
 // writeStatus notes that an object needs another status. The version makes the request fail if the object has changed meanwhile.
-func writeStatus[S any](t *translation, api, plural string, m *metadata, after S) {
+func (t *translation) writeStatus[S any](api, plural string, m *metadata, after S) {
 	type version struct {
 		ResourceVersion string `json:"resourceVersion"`
 	}

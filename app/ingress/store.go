@@ -58,26 +58,26 @@ func newStore(settings *Settings, own string) *store {
 	if len(spaces) == 0 {
 		spaces = whole
 	}
-	addWatch(s, whole, ingressAPI, "ingressclasses", selector{}, func(o *objects) *map[string]*ingressClass { return &o.IngressClasses }, nil)
-	addWatch(s, spaces, ingressAPI, "ingresses", selector{}, func(o *objects) *map[string]*ingress { return &o.Ingresses }, nil)
+	s.addWatch(whole, ingressAPI, "ingressclasses", selector{}, func(o *objects) *map[string]*ingressClass { return &o.IngressClasses }, nil)
+	s.addWatch(spaces, ingressAPI, "ingresses", selector{}, func(o *objects) *map[string]*ingress { return &o.Ingresses }, nil)
 	withService := spaces
 	if namespace, _ := kubernetes.SplitName(settings.Service, own); settings.Service != "" && spaces[0] != "" {
 		withService = append([]string{namespace}, spaces...)
 	}
-	addWatch(s, withService, "/api/v1", "services", selector{}, func(o *objects) *map[string]*service { return &o.Services }, named[*service]("Service"))
-	addWatch(s, spaces, "/apis/discovery.k8s.io/v1", "endpointslices", selector{}, func(o *objects) *map[string]*endpointSlice { return &o.Slices },
+	s.addWatch(withService, "/api/v1", "services", selector{}, func(o *objects) *map[string]*service { return &o.Services }, named[*service]("Service"))
+	s.addWatch(spaces, "/apis/discovery.k8s.io/v1", "endpointslices", selector{}, func(o *objects) *map[string]*endpointSlice { return &o.Slices },
 		func(e *endpointSlice) lookup { return lookup{"Service", e.service()} })
-	addWatch(s, spaces, "/api/v1", "secrets", selector{fields: "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token"},
+	s.addWatch(spaces, "/api/v1", "secrets", selector{fields: "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token"},
 		func(o *objects) *map[string]*secret { return &o.Secrets }, named[*secret]("Secret"))
 	if namespace, _ := kubernetes.SplitName(settings.NginxConfigMap, own); settings.NginxConfigMap != "" {
 		s.addSettings(namespace)
 	}
 	if settings.PodLabels != "" {
-		addWatch(s, []string{own}, "/api/v1", "pods", selector{labels: settings.PodLabels}, func(o *objects) *map[string]*pod { return &o.Pods }, func(*pod) lookup { return lookup{kind: "Pod"} })
-		addWatch(s, whole, "/api/v1", "nodes", selector{}, func(o *objects) *map[string]*node { return &o.Nodes }, named[*node]("Node"))
+		s.addWatch([]string{own}, "/api/v1", "pods", selector{labels: settings.PodLabels}, func(o *objects) *map[string]*pod { return &o.Pods }, func(*pod) lookup { return lookup{kind: "Pod"} })
+		s.addWatch(whole, "/api/v1", "nodes", selector{}, func(o *objects) *map[string]*node { return &o.Nodes }, named[*node]("Node"))
 	}
 	if settings.GatewayAPI || len(settings.Namespaces) > 0 {
-		addWatch(s, whole, "/api/v1", "namespaces", selector{}, func(o *objects) *map[string]*namespace { return &o.Namespaces }, named[*namespace]("Namespace"))
+		s.addWatch(whole, "/api/v1", "namespaces", selector{}, func(o *objects) *map[string]*namespace { return &o.Namespaces }, named[*namespace]("Namespace"))
 		last := &s.watches[len(s.watches)-1]
 		last.isExtra = !settings.GatewayAPI // then only findGone needs it, and Jetway may lack the right
 		s.namespaces = new(*last)
@@ -85,20 +85,20 @@ func newStore(settings *Settings, own string) *store {
 	if !settings.GatewayAPI {
 		return s
 	}
-	addWatch(s, spaces, "/api/v1", "configmaps", selector{}, func(o *objects) *map[string]*configMap { return &o.ConfigMaps }, named[*configMap]("ConfigMap"))
-	addWatch(s, whole, gatewayAPI, "gatewayclasses", selector{}, func(o *objects) *map[string]*gatewayClass { return &o.GatewayClasses }, nil)
-	addWatch(s, spaces, gatewayAPI, "gateways", selector{}, func(o *objects) *map[string]*gateway { return &o.Gateways }, nil)
-	addWatch(s, spaces, gatewayAPI, "listenersets", selector{}, func(o *objects) *map[string]*listenerSet { return &o.ListenerSets }, nil)
-	addWatch(s, spaces, gatewayAPI, "httproutes", selector{}, func(o *objects) *map[string]*route { return &o.HTTPRoutes }, nil)
-	addWatch(s, spaces, gatewayAPI, "grpcroutes", selector{}, func(o *objects) *map[string]*route { return &o.GRPCRoutes }, nil)
-	addWatch(s, spaces, gatewayAPI, "backendtlspolicies", selector{}, func(o *objects) *map[string]*tlsPolicy { return &o.TLSPolicies }, nil)
-	addWatch(s, spaces, gatewayAPI+"beta1", "referencegrants", selector{}, func(o *objects) *map[string]*referenceGrant { return &o.Grants }, nil)
+	s.addWatch(spaces, "/api/v1", "configmaps", selector{}, func(o *objects) *map[string]*configMap { return &o.ConfigMaps }, named[*configMap]("ConfigMap"))
+	s.addWatch(whole, gatewayAPI, "gatewayclasses", selector{}, func(o *objects) *map[string]*gatewayClass { return &o.GatewayClasses }, nil)
+	s.addWatch(spaces, gatewayAPI, "gateways", selector{}, func(o *objects) *map[string]*gateway { return &o.Gateways }, nil)
+	s.addWatch(spaces, gatewayAPI, "listenersets", selector{}, func(o *objects) *map[string]*listenerSet { return &o.ListenerSets }, nil)
+	s.addWatch(spaces, gatewayAPI, "httproutes", selector{}, func(o *objects) *map[string]*route { return &o.HTTPRoutes }, nil)
+	s.addWatch(spaces, gatewayAPI, "grpcroutes", selector{}, func(o *objects) *map[string]*route { return &o.GRPCRoutes }, nil)
+	s.addWatch(spaces, gatewayAPI, "backendtlspolicies", selector{}, func(o *objects) *map[string]*tlsPolicy { return &o.TLSPolicies }, nil)
+	s.addWatch(spaces, gatewayAPI+"beta1", "referencegrants", selector{}, func(o *objects) *map[string]*referenceGrant { return &o.Grants }, nil)
 	return s
 }
 
 // addSettings watches the ConfigMaps of a namespace with all their data.
 func (s *store) addSettings(namespace string) {
-	addWatch(s, []string{namespace}, "/api/v1", "configmaps", selector{}, func(o *objects) *map[string]*settingsMap { return &o.NginxSettings }, named[*settingsMap]("Settings"))
+	s.addWatch([]string{namespace}, "/api/v1", "configmaps", selector{}, func(o *objects) *map[string]*settingsMap { return &o.NginxSettings }, named[*settingsMap]("Settings"))
 }
 
 // selector is as in kubernetes.Watch.
@@ -117,10 +117,10 @@ func pathOf(api, namespace, plural string) string {
 }
 
 // addWatch watches a kind in some namespaces. nameOf is nil if all its objects matter.
-func addWatch[T object](s *store, namespaces []string, api, plural string, only selector, field func(*objects) *map[string]T, nameOf func(T) lookup) {
+func (s *store) addWatch[T object](namespaces []string, api, plural string, only selector, field func(*objects) *map[string]T, nameOf func(T) lookup) {
 	for _, namespace := range namespaces {
 		w := &kubernetes.Watch[T]{Path: pathOf(api, namespace, plural), Fields: only.fields, Labels: only.labels, Optional: api == gatewayAPI || api == gatewayAPI+"beta1",
-			OnChange: func(before, after T, isEvent bool) { noteChange(s, before, after, isEvent, nameOf) }, Same: func(before, after T) bool {
+			OnChange: func(before, after T, isEvent bool) { s.noteChange(before, after, isEvent, nameOf) }, Same: func(before, after T) bool {
 				a, b := before.meta(), after.meta()
 				return a.ResourceVersion != "" && a.ResourceVersion == b.ResourceVersion && a.UID == b.UID
 			}}
@@ -138,7 +138,7 @@ func addWatch[T object](s *store, namespaces []string, api, plural string, only 
 
 // noteChange starts a translation, unless only a status has changed: thousands of those must not delay a route.
 // Only an event shows that, because a restored cluster gives out generations again.
-func noteChange[T object](s *store, before, after T, isEvent bool, nameOf func(T) lookup) {
+func (s *store) noteChange[T object](before, after T, isEvent bool, nameOf func(T) lookup) {
 	var none T
 	both := isEvent && before != none && after != none && before.meta().UID == after.meta().UID
 	s.mu.Lock()

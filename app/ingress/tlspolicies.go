@@ -89,6 +89,6 @@ func (t *translation) setPolicyStatus() {
 		if own != nil {
 			t.note("BackendTLSPolicy", &p.Metadata, cmp.Or(p.unresolved, p.refused))
 		}
-		setStatus(t, gatewayAPI, "backendtlspolicies", &p.Metadata, p.Status, policyStatus{t.entries(&p.Metadata, p.Status.Ancestors, own)})
+		t.setStatus(gatewayAPI, "backendtlspolicies", &p.Metadata, p.Status, policyStatus{t.entries(&p.Metadata, p.Status.Ancestors, own)})
 	}
 }

@@ -141,7 +141,7 @@ func translate(in input) *translation {
 }
 
 // find returns an object that another one names, and notes that its changes matter.
-func find[T object](t *translation, kind string, all map[string]T, key string) T {
+func (t *translation) find[T object](kind string, all map[string]T, key string) T {
 	t.wanted = append(t.wanted, lookup{kind, key})
 	return all[key]
 }
@@ -205,7 +205,7 @@ func (t *translation) isOfFile(pattern string) bool {
 // front returns the Service in front of Jetway; nil: there is none.
 func (t *translation) front() *service {
 	namespace, name := kubernetes.SplitName(t.settings.Service, t.namespace)
-	return find(t, "Service", t.Services, namespace+"/"+name)
+	return t.find("Service", t.Services, namespace+"/"+name)
 }
 
 // addresses returns those of the listeners that routes share, as clients know them.
@@ -233,7 +233,7 @@ func (t *translation) nodeAddresses() (list []string) {
 			continue
 		}
 		byType := map[string][]string{}
-		for _, a := range cmp.Or(find(t, "Node", t.Nodes, "/"+p.Spec.NodeName), new(node)).Status.Addresses {
+		for _, a := range cmp.Or(t.find("Node", t.Nodes, "/"+p.Spec.NodeName), new(node)).Status.Addresses {
 			byType[a.Type] = append(byType[a.Type], a.Address)
 		}
 		for _, own := range [][]string{byType["ExternalIP"], byType["InternalIP"], {p.Status.HostIP}} {

@@ -32,26 +32,26 @@ func (f *Folder) Import(isNew, hasPeers bool) {
 	if _, err := os.Stat(filepath.Join(f.Dir, "last-start")); err == nil && isNew {
 		e.Store.Accept()
 	}
-	x, _, _ := read(f, exportedFile, fromJSON[exported])
+	x, _, _ := f.read(exportedFile, fromJSON[exported])
 	had := len(x.Records)
 	f.importTenants(&x)
-	if moves, at, ok := read(f, movesFile, decodeMoves); ok {
-		replace(&x, e.Table(order.Moves), at, moves, func(m balancer.Move) (store.Record, time.Time) {
+	if moves, at, ok := f.read(movesFile, decodeMoves); ok {
+		x.replace(e.Table(order.Moves), at, moves, func(m balancer.Move) (store.Record, time.Time) {
 			return store.Record{Key: m.Key(), Value: toJSON(m)}, m.Since
 		})
 	}
-	if v, at, ok := read(f, releasesFile, decodeReleases); ok {
+	if v, at, ok := f.read(releasesFile, decodeReleases); ok {
 		for _, r := range v.Releases {
 			put(&x, e.Releases.Table, store.Record{Key: r.Service, Value: toJSON(r)}, r.Changed, at)
 		}
 	}
-	if v, at, ok := read(f, maintenanceFile, fromJSON[savedMaintenance]); ok {
+	if v, at, ok := f.read(maintenanceFile, fromJSON[savedMaintenance]); ok {
 		for _, m := range v.Services {
 			put(&x, e.Table(order.Maintenances), store.Record{Key: m.Service, Value: toJSON(m), Ended: !m.On}, m.Since, at)
 		}
 	}
 	f.importOverrides(&x, hasPeers)
-	if v, written, ok := read(f, revokedFile, fromJSON[savedRevoked]); ok {
+	if v, written, ok := f.read(revokedFile, fromJSON[savedRevoked]); ok {
 		for text, at := range v.Keys {
 			if hash, ok := tenant.ParseKeyHash(text); ok {
 				put(&exported{}, e.Table(order.Revocations), order.Revocation(hash, at), at, at) // they never end
@@ -61,7 +61,7 @@ func (f *Folder) Import(isNew, hasPeers bool) {
 			f.Keys.RestoreLeft(v.Left)
 		}
 	}
-	if v, at, ok := read(f, scalingFile, fromJSON[autoscale.SavedState]); ok {
+	if v, at, ok := f.read(scalingFile, fromJSON[autoscale.SavedState]); ok {
 		for cluster, c := range v.Clusters {
 			r, old := order.SizeRecord(cluster, cmp.Or(c, &autoscale.SavedCluster{}).ManualSize), e.Table(order.Sizes).Get(cluster)
 			if (r.IsOn() || old.IsOn()) && (!v.FollowsOrders || old.Key == "") {
@@ -90,7 +90,7 @@ func (f *Folder) ImportLast() {
 }
 
 func (f *Folder) importOverrides(x *exported, hasPeers bool) {
-	v, at, ok := read(f, overridesFile, fromJSON[savedOverrides])
+	v, at, ok := f.read(overridesFile, fromJSON[savedOverrides])
 	if !ok {
 		return
 	}
@@ -100,10 +100,10 @@ func (f *Folder) importOverrides(x *exported, hasPeers bool) {
 	membersFor := func(t *store.Table) []savedOverride {
 		return slices.DeleteFunc(slices.Clone(v.Members), func(o savedOverride) bool { return isOutdated && !t.Get(o.key()).IsOn() })
 	}
-	replace(x, drains, at, membersFor(drains), func(o savedOverride) (store.Record, time.Time) {
+	x.replace(drains, at, membersFor(drains), func(o savedOverride) (store.Record, time.Time) {
 		return store.Record{Key: o.key(), Ended: !o.Drained}, time.Time{}
 	})
-	replace(x, weights, at, membersFor(weights), func(o savedOverride) (store.Record, time.Time) {
+	x.replace(weights, at, membersFor(weights), func(o savedOverride) (store.Record, time.Time) {
 		r := order.WeightRecord(min(max(o.Weight, 0), balancer.MaxWeight))
 		r.Key = o.key()
 		return r, time.Time{}
@@ -115,7 +115,7 @@ func (f *Folder) importOverrides(x *exported, hasPeers bool) {
 
 func (f *Folder) importTenants(x *exported) {
 	e := f.Orders
-	v, _, ok := read(f, ordersFile, decodeOrders)
+	v, _, ok := f.read(ordersFile, decodeOrders)
 	if ok {
 		v.Tenants = append(v.Tenants, x.forgottenEnds(v.Tenants)...)
 	}
@@ -166,7 +166,7 @@ func put(x *exported, t *store.Table, r store.Record, ordered, written time.Time
 }
 
 // replace is put for a file that forgets what has ended.
-func replace[T any](x *exported, t *store.Table, written time.Time, list []T, record func(T) (store.Record, time.Time)) {
+func (x *exported) replace[T any](t *store.Table, written time.Time, list []T, record func(T) (store.Record, time.Time)) {
 	has := map[string]bool{}
 	for _, v := range list {
 		r, ordered := record(v)

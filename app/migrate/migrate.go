@@ -195,7 +195,7 @@ func (f *Folder) Warnings() (lines []string) {
 }
 
 // read decodes a file, and returns when it was written. ok is false if it is missing or damaged.
-func read[T any](f *Folder, name string, decode func([]byte) (T, error)) (v T, at time.Time, ok bool) {
+func (f *Folder) read[T any](name string, decode func([]byte) (T, error)) (v T, at time.Time, ok bool) {
 	path := filepath.Join(f.Dir, name)
 	text, err := files.ReadMax(path, fileSizeMax)
 	if err == nil {

@@ -17,7 +17,7 @@ func TestWarningsWhileTheDiskHangs(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(f.Dir, movesFile), []byte("damaged"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	read(f, movesFile, decodeMoves)
+	f.read(movesFile, decodeMoves)
 	f.mu.Lock() // as AfterSave does
 	defer f.mu.Unlock()
 	warnings := make(chan []string, 1)

@@ -33,8 +33,8 @@ func ProcessContact(node string) store.Contact {
 
 // StableNode returns a node ID without the process ID that it has after an upgrade.
 func StableNode(id string) string {
-	if i := strings.LastIndexByte(id, '.'); i >= 0 && i+1 < len(id) && strings.Trim(id[i+1:], "0123456789") == "" {
-		return id[:i]
+	if name, number, _ := strings.CutLast(id, "."); number != "" && strings.Trim(number, "0123456789") == "" {
+		return name
 	}
 	return id
 }

@@ -14,8 +14,7 @@ import (
 // pass lets some seconds go by, in which each pair of processes exchanges its own reports.
 func pass(t *testing.T, seconds int, pairs ...[2]*process) {
 	for range 2 * seconds {
-		time.Sleep(time.Second / 2)
-		synctest.Wait()
+		synctest.Sleep(time.Second / 2)
 		for _, pair := range pairs {
 			for i, from := range pair {
 				b := replica.NewBatch()

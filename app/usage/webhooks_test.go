@@ -87,8 +87,7 @@ func (a *announcer) note(kind string, r store.Record, _ store.Origin) {
 }
 
 func (a *announcer) after(d time.Duration) map[string]queuedEvent {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return maps.Clone(a.events)

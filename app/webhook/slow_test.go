@@ -40,7 +40,7 @@ func TestReceiverWithOneWorker(t *testing.T) {
 			for i := range events {
 				p.Announce(fact(i))
 			}
-			wait(3 * events * each)
+			synctest.Sleep(3 * events * each)
 			equal(t, fmt.Sprint("delivered, with ", each, " for each"), len(w.delivered("a")), events)
 		})
 	}
@@ -58,7 +58,7 @@ func TestSlowReceiverCatchesUp(t *testing.T) {
 				p.reload(t, to("a"))
 				for i := range events {
 					if p.Announce(fact(i)); i+1 >= burst {
-						wait(2 * each)
+						synctest.Sleep(2 * each)
 					}
 				}
 				if got := len(w.delivered("a")); got != events {
@@ -76,7 +76,7 @@ func TestHangingEventsDelayNoRetry(t *testing.T) {
 		for i := range 24 {
 			p.Announce(fact(i))
 		}
-		wait(5 * time.Minute)
+		synctest.Sleep(5 * time.Minute)
 		statuses := []int{503, 204}
 		n.set(func(a *attempt, _ http.Header) (status int) {
 			if !strings.Contains(a.body, "t99.") {
@@ -86,7 +86,7 @@ func TestHangingEventsDelayNoRetry(t *testing.T) {
 			return status
 		})
 		p.Announce(fact(99))
-		wait(40 * time.Second)
+		synctest.Sleep(40 * time.Second)
 		equal(t, "delivered", len(n.delivered("a")), 1)
 	})
 }

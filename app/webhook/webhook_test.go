@@ -139,8 +139,6 @@ func usageBatch(first int) (list []Event) {
 	return list
 }
 
-func wait(d time.Duration) { time.Sleep(d); synctest.Wait() }
-
 func equal[T comparable](t *testing.T, what string, got, want T) {
 	t.Helper()
 	if got != want {
@@ -219,7 +217,7 @@ func TestDeliveredOnceAcrossRestarts(t *testing.T) {
 		p := begin(t, n, dir, to("a"), to("b", QuotaReached))
 		p.Announce(fact(1))
 		p.Add(usageBatch(0)...)
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		equal(t, "at a", len(n.delivered("a")), BatchMax)
 		for range 2 {
 			p.stop()
@@ -227,7 +225,7 @@ func TestDeliveredOnceAcrossRestarts(t *testing.T) {
 			p = begin(t, n, dir, to("a"), to("b", QuotaReached))
 			p.Announce(fact(1))
 			p.Add(usageBatch(0)...)
-			wait(time.Minute)
+			synctest.Sleep(time.Minute)
 			equal(t, "at a", len(n.delivered("a")), BatchMax+1)
 			equal(t, "at b", len(n.delivered("b")), 1)
 			equal(t, "records that are on", len(p.pending), 0)
@@ -243,7 +241,7 @@ func TestEachAttemptIsSignedAnew(t *testing.T) {
 		n := &network{respond: always(500)}
 		p := begin(t, n, "", to("a"))
 		p.Announce(fact(1))
-		wait(time.Hour)
+		synctest.Sleep(time.Hour)
 		keys, _ := ParseSecrets([]byte(testSecret))
 		list := n.all()
 		if len(list) < 10 || len(list) > 16 {
@@ -266,10 +264,10 @@ func TestRetryAfter(t *testing.T) {
 			n := &network{respond: func(_ *attempt, h http.Header) int { h.Set("Retry-After", value); return status }}
 			p, began := begin(t, n, "", to("a")), time.Now()
 			p.Announce(fact(1))
-			wait(time.Millisecond)
+			synctest.Sleep(time.Millisecond)
 			n.set(nil)
 			p.Announce(fact(2))
-			wait(want + 2*time.Second)
+			synctest.Sleep(want + 2*time.Second)
 			list := n.delivered("a")
 			equal(t, value+": the second is held", list[0].at.Sub(began) > time.Second/2, holdsOthers)
 			if took := list[1].at.Sub(began); took < want || took > want+time.Second {
@@ -299,9 +297,9 @@ func TestRefusedEventsBlockNoOthers(t *testing.T) {
 				p.Announce(Event{Type: QuotaReached, Tenant: fmt.Sprint("poison", i)})
 			}
 			for i := range 50 {
-				wait(7 * time.Second)
+				synctest.Sleep(7 * time.Second)
 				p.Announce(fact(i))
-				wait(1100 * time.Millisecond)
+				synctest.Sleep(1100 * time.Millisecond)
 				equal(t, fmt.Sprint("delivered beside status ", status), len(n.delivered("a")), i+1)
 			}
 		})
@@ -320,9 +318,9 @@ func TestWarningsDoNotWaitForUsage(t *testing.T) {
 		for i := range 100 {
 			p.Add(usageBatch(i * BatchMax)...)
 		}
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		p.Announce(fact(1))
-		wait(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond)
 		equal(t, "delivered", len(n.delivered("a")), 1)
 	})
 }
@@ -335,18 +333,18 @@ func TestDeadReceiver(t *testing.T) {
 		for i := range 1000 {
 			p.Announce(fact(i))
 		}
-		wait(10 * time.Minute)
+		synctest.Sleep(10 * time.Minute)
 		if got := len(n.all()); got > 650 {
 			t.Errorf("%d attempts in 600 seconds", got)
 		}
 		equal(t, "warnings", fmt.Sprint(p.Warnings()), "[webhook a has not taken 1000 events: connection refused]")
 		p.leads.Store(false)
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		equal(t, "at a standby", fmt.Sprint(p.Warnings()), "[webhook a has not taken 1000 events; the leader sends them, and its status has the reason]")
 		p.leads.Store(true)
-		wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		n.set(nil)
-		wait(40 * time.Second)
+		synctest.Sleep(40 * time.Second)
 		equal(t, "delivered", len(n.delivered("a")), 1000)
 		equal(t, "warnings", len(p.Warnings()), 0)
 	})
@@ -374,7 +372,7 @@ func TestEventsExpire(t *testing.T) {
 		q.Add(monthly)
 		for i, passed := range []time.Duration{Lifetime - time.Hour, Lifetime, 32 * 24 * time.Hour} {
 			ahead.Store(int64(passed))
-			wait(2 * time.Minute)
+			synctest.Sleep(2 * time.Minute)
 			s := q.statuses()[0]
 			equal(t, "waiting, dropped, records", fmt.Sprint(s.waiting, s.dropped, q.table.Len()), fmt.Sprint(2-i, i, 2-i))
 		}
@@ -386,16 +384,16 @@ func TestChangedReceivers(t *testing.T) {
 		n := &network{respond: func(a *attempt, _ http.Header) int { return map[string]int{"right": 200, "new": 200}[a.host] }}
 		p := begin(t, n, "", to("typo"))
 		p.Announce(fact(1))
-		wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		p.reload(t, to("right"), to("dead"))
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		equal(t, "at the corrected URL", len(n.delivered("right")), 1)
 		p.reload(t, to("right"))
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		equal(t, "records that wait for a removed receiver", len(p.pending), 0)
 		p.reload(t, to("right"), to("new"))
 		p.Announce(fact(1))
-		wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		equal(t, "sent again", len(n.delivered("right"))+len(n.delivered("new")), 1)
 	})
 }
@@ -406,17 +404,17 @@ func TestOnlyFactsSinceTheReceiver(t *testing.T) {
 		ended := func(name string) Event { return Event{Type: ReleaseEnded, Fact: name, Time: time.Now()} }
 		p, before := begin(t, n, dir), ended("before")
 		p.Announce(before)
-		wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		equal(t, "records without a receiver", p.table.Len()+p.since.Len(), 0)
 		p.reload(t, to("a"))
-		wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		missed := ended("just before a crash")
 		p.stop()
-		wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		p = begin(t, n, dir, to("a"))
 		p.Announce(before)
 		p.Announce(missed)
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		equal(t, "delivered", len(n.all()), 1)
 		equal(t, "its ID", n.all()[0].id, missed.id("default"))
 	})
@@ -427,11 +425,11 @@ func TestReceiverAddedWithClockAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{}
 		p := begin(t, n, "", to("a"))
-		wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		p.since.Take(store.Here, store.Record{Key: p.Node + " " + ReleaseEnded, Version: store.Version{Number: time.Now().Add(2 * time.Hour).UnixMilli()}})
 		p.Announce(Event{Type: ReleaseEnded, Fact: "before", Time: time.Now().Add(-time.Hour)})
 		p.Announce(Event{Type: ReleaseEnded, Fact: "now"})
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		equal(t, "delivered", len(n.all()), 1)
 		equal(t, "usage waits for that time", p.Since(ReleaseEnded).After(time.Now()), false)
 	})
@@ -445,14 +443,14 @@ func TestTroublesAreNoStorm(t *testing.T) {
 		troubles := Troubles{Queue: begin(t, n, "", to("a")).Queue}
 		for range 62 {
 			troubles.Announce(Event{Type: TenantLimited, Tenant: "acme"})
-			wait(time.Minute)
+			synctest.Sleep(time.Minute)
 		}
 		equal(t, "events in this hour and the next", len(n.all()), 2)
 		for i := range 3 * troublesMax {
 			troubles.Announce(Event{Type: TenantLimited, Tenant: strconv.Itoa(i)})
 		}
 		troubles.Announce(Event{Type: TenantSuffering, Tenant: "acme"})
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		equal(t, "events", len(n.all()), 1+troublesMax+1)
 	})
 }
@@ -476,7 +474,7 @@ func TestFullQueue(t *testing.T) {
 		for ; p.Add(quota(count)); count++ {
 		}
 		equal(t, "all that is taken", count, WaitingMax)
-		wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		files, _ := filepath.Glob(filepath.Join(dir, "*"))
@@ -494,7 +492,7 @@ func TestFullQueue(t *testing.T) {
 		n.set(func(a *attempt, _ http.Header) int { return map[string]int{"live": 200}[a.host] })
 		p.reload(t, to("dead"), to("live", TenantLimited))
 		p.Announce(Event{Type: TenantLimited, Tenant: "acme"})
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		equal(t, "at another receiver", len(n.delivered("live")), 1)
 		equal(t, "dropped", p.statuses()[0].dropped, 1)
 	})

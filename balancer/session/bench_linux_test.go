@@ -128,7 +128,7 @@ func BenchmarkFloor(b *testing.B) {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
 			s := newStore(b, Options{})
-			all := allocateOffHeap[entry](s, n)
+			all := s.allocateOffHeap[entry](n)
 			order := rand.New(rand.NewPCG(1, 2)).Perm(n)
 			for i, at := range order {
 				all[at].lo = uint64(order[(i+1)%n])

@@ -21,7 +21,7 @@ const (
 // are written. Huge pages halve the time of a lookup among millions of
 // sessions. If the system refuses, reserve uses the heap. The memory is
 // released together with the Store.
-func allocateOffHeap[T entry | cell](s *Store, n int) []T {
+func (s *Store) allocateOffHeap[T entry | cell](n int) []T {
 	var zero T
 	size := n * int(unsafe.Sizeof(zero))
 	b, err := syscall.Mmap(-1, 0, size+hugePage, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)

@@ -2,4 +2,4 @@
 
 package session
 
-func allocateOffHeap[T entry | cell](_ *Store, n int) []T { return make([]T, n) }
+func (*Store) allocateOffHeap[T entry | cell](n int) []T { return make([]T, n) }

@@ -144,7 +144,7 @@ func (s *Store) newChunk() []entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.unusedEntries) < chunkSlots {
-		s.unusedEntries = allocateOffHeap[entry](s, regionEntries)
+		s.unusedEntries = s.allocateOffHeap[entry](regionEntries)
 	}
 	chunk := s.unusedEntries[:chunkSlots:chunkSlots]
 	s.unusedEntries = s.unusedEntries[chunkSlots:]
@@ -157,7 +157,7 @@ func (s *Store) newCells() []cell {
 	defer s.mu.Unlock()
 	n := cellsFor(s.options.Max)
 	if s.unusedCells == nil {
-		s.unusedCells = allocateOffHeap[cell](s, Shards*n)
+		s.unusedCells = s.allocateOffHeap[cell](Shards * n)
 	}
 	own := s.unusedCells[:n:n]
 	s.unusedCells = s.unusedCells[n:]

@@ -86,8 +86,7 @@ func TestSteadiness(t *testing.T) {
 			defer close(done)
 			s.watch(ctx, zerolog.Nop(), func(what string) { noted = what })
 		}()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if s.stalls.Load() != 0 || s.recentlyStalled(time.Now()) {
 			t.Fatal("a stall out of nothing")
 		}

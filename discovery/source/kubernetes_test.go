@@ -132,8 +132,7 @@ func withKubernetes(t *testing.T, source *Kubernetes, test func(w *kubeWorld)) {
 // after waits and compares the members.
 func (w *kubeWorld) after(d time.Duration, want string) {
 	w.t.Helper()
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	var all []string
 	for _, m := range w.Members() {
 		text := m.ID + "=" + m.Address(m.HTTP)

@@ -150,8 +150,7 @@ func isStream(file io.Writer) bool {
 }
 
 func withoutPath(err error) error {
-	var p *os.PathError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*os.PathError](err); ok {
 		return p.Err
 	}
 	return err

@@ -187,8 +187,7 @@ func (c *Client) Do(ctx context.Context, method, path string, patch []byte) (io.
 // StableError removes the changing parts of a network error, so that the same problem
 // always has the same text.
 func StableError(err error) error {
-	var request *url.Error
-	if errors.As(err, &request) {
+	if request, ok := errors.AsType[*url.Error](err); ok {
 		err = request.Err
 	}
 	var network *net.OpError

@@ -77,8 +77,8 @@ func parseURL(rest string) (settings, error) {
 	}
 	servers, login := rest[:end], ""
 	path, query, _ := strings.Cut(strings.TrimPrefix(rest[end:], "/"), "?")
-	if at := strings.LastIndexByte(servers, '@'); at >= 0 {
-		login, servers = servers[:at], servers[at+1:]
+	if before, after, ok := strings.CutLast(servers, "@"); ok {
+		login, servers = before, after
 	}
 	if _, after, hasAt := strings.Cut(path, "@"); hasAt && (login == "" || strings.ContainsAny(after, ":/")) {
 		return nil, unreadable("write / in a password as %2F, and @ in the name of a database as %40")

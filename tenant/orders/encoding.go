@@ -232,7 +232,7 @@ func (o Orders) Decode() *Record {
 	v.Tenant, v.Identity = r.identity()
 	p := &v.Pause
 	p.Phase, p.Service = Phase(r.number()), r.text()
-	v.Places, v.States = readMap(&r, (*reader).place), readMap(&r, (*reader).state)
+	v.Places, v.States = r.readMap((*reader).place), r.readMap((*reader).state)
 	for _, n := range [...]*int64{&v.ChangedAt, &v.Changes, &p.Number, &p.Since, &v.Witnesses.Pause} {
 		*n = r.number()
 	}
@@ -243,7 +243,7 @@ func (o Orders) Decode() *Record {
 	return v
 }
 
-func readMap[T Place | State](r *reader, read func(*reader) (string, T)) (all map[string]T) {
+func (r *reader) readMap[T Place | State](read func(*reader) (string, T)) (all map[string]T) {
 	for i := range r.length() {
 		if i == 0 {
 			all = map[string]T{}

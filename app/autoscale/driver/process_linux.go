@@ -33,9 +33,9 @@ func startTime(pid int) (string, error) {
 	if err != nil {
 		return "", onlyShortage(err)
 	}
-	end := bytes.LastIndexByte(b, ')') // the process name before it can contain any character
-	fields := bytes.Fields(b[end+1:])
-	if end < 0 || len(fields) < 20 || fields[0][0] == 'Z' || fields[0][0] == 'X' {
+	_, afterName, _ := bytes.CutLast(b, []byte(")")) // the name of a process can contain any character
+	fields := bytes.Fields(afterName)
+	if len(fields) < 20 || fields[0][0] == 'Z' || fields[0][0] == 'X' {
 		return "", nil
 	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")

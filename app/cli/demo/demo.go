@@ -174,8 +174,7 @@ func retryUntil(ctx context.Context, f func() error) error {
 		if err == nil {
 			return nil
 		}
-		var final stopWaiting
-		if errors.As(err, &final) {
+		if final, ok := errors.AsType[stopWaiting](err); ok {
 			return final.error
 		}
 		select {

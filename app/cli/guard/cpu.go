@@ -54,8 +54,8 @@ func (w *cpuWatch) folderOf(pid int) string {
 // stateOf returns the letter for the state of a process or thread; 0: it is not known.
 func stateOf(folder string) byte {
 	text, _ := os.ReadFile(filepath.Join(folder, "stat"))
-	if i := bytes.LastIndexByte(text, ')'); i >= 0 && i+2 < len(text) { // its name can have any character
-		return text[i+2]
+	if _, afterName, _ := bytes.CutLast(text, []byte(") ")); len(afterName) > 0 { // its name can have any character
+		return afterName[0]
 	}
 	return 0
 }
