@@ -121,6 +121,9 @@ func (t *translation) newGateway(of *gateway) *gatewayState {
 		if a.Type != "IPAddress" && (a.Type != "Hostname" || t.settings.GatewayAddresses != nil) {
 			g.refused = faultf("UnsupportedAddress", "Jetway cannot use an address of type %s; expected IPAddress", a.Type)
 		}
+		if a.Routability != "" {
+			g.noAddress = faultf("AddressNotAssigned", "Jetway has no address with the routability %s; remove it, and choose the class of a Jetway that only the right clients reach", a.Routability)
+		}
 	}
 	if ref := g.Spec.TLS.Backend.ClientCertificateRef; ref != nil {
 		g.client, g.clientRef = t.secretWithCertificate(g.parents[0], *ref, "InvalidClientCertificateRef")
@@ -167,9 +170,9 @@ func (t *translation) giveAddresses(gateways []*gatewayState) {
 		return true
 	}
 	wants := func(g *gatewayState, text string) bool {
-		return slices.ContainsFunc(g.Spec.Addresses, func(a gatewayAddress) bool { return a.Value != "" && (text == "" || a.Value == text) })
+		return slices.ContainsFunc(g.Spec.Addresses, func(a wantedAddress) bool { return a.Value != "" && (text == "" || a.Value == text) })
 	}
-	gateways = slices.DeleteFunc(slices.Clone(gateways), func(g *gatewayState) bool { return g.refused != nil })
+	gateways = slices.DeleteFunc(slices.Clone(gateways), func(g *gatewayState) bool { return g.refused != nil || g.noAddress != nil })
 	for _, g := range gateways {
 		for _, a := range g.Status.Addresses {
 			if wants(g, a.Value) || !wants(g, "") && g.ips == nil {

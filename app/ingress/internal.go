@@ -29,7 +29,7 @@ func (t *translation) keepInternalApart(gateways []*gatewayState) {
 		wasApart := t.knownInternal[id] || slices.ContainsFunc(g.Status.Conditions, func(c condition) bool { return c.Reason == "AddressNotAssigned" })
 		const wayOut = "all Gateways of its class share one address; give it the class of another Jetway, or name the shared address in spec.addresses"
 		switch {
-		case slices.ContainsFunc(g.Spec.Addresses, func(a gatewayAddress) bool { return a.Value != "" }):
+		case slices.ContainsFunc(g.Spec.Addresses, func(a wantedAddress) bool { return a.Value != "" }):
 		case isCertain, isInternalName(g.Metadata.Name) && (hasPublic || wasApart): // the address stays public without its Gateway
 			g.noAddress = faultf("AddressNotAssigned", "the Gateway is internal, but "+wayOut)
 		case wish != "" && !g.isProgrammedAsItIs() && (wasApart || !t.hadAddress(g)):

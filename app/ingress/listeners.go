@@ -3,6 +3,7 @@ package ingress
 import (
 	"cmp"
 	"crypto/tls"
+	"maps"
 	"net"
 	"reflect"
 	"slices"
@@ -101,6 +102,12 @@ func (l *listener) chooseKinds() {
 
 // open finds or adds the listeners of Jetway that serve l.
 func (t *translation) open(l *listener) {
+	for _, kind := range slices.Sorted(maps.Keys(l.Filters)) {
+		if list := l.Filters[kind]; len(list) > 0 { // it can be a login
+			l.refused = faultf("UnsupportedValue", "Jetway does not support the filter %s, nor any other of a listener", list[0].Type)
+			return
+		}
+	}
 	g := l.parent.gateway
 	var settings *proxy.TLSConfig
 	var certificates []*tls.Certificate

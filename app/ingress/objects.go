@@ -277,7 +277,7 @@ type (
 		Spec struct {
 			GatewayClassName string
 			Listeners        []listenerSpec
-			Addresses        []gatewayAddress
+			Addresses        []wantedAddress
 			AllowedListeners struct{ Namespaces namespaceFilter }
 			Infrastructure   struct {
 				ParametersRef       *reference
@@ -300,6 +300,11 @@ type (
 	gatewayAddress struct {
 		Type  string `json:"type"`
 		Value string `json:"value"`
+	}
+
+	wantedAddress struct {
+		gatewayAddress
+		Routability string `json:"routability,omitempty"`
 	}
 
 	frontendTLS struct{ Validation *clientValidation }
@@ -329,6 +334,7 @@ type (
 			Namespaces namespaceFilter
 			Kinds      []routeKind
 		}
+		Filters map[string][]struct{ Type string } `json:",omitempty"`
 	}
 
 	routeKind struct {

@@ -233,6 +233,7 @@ func TestInternalGateways(t *testing.T) {
 	f("g", `"infrastructure": {"annotations": {"service.beta.kubernetes.io/aws-load-balancer-scheme": "internal"}},`, false, "404", "AddressNotAssigned")
 	f("g", `"infrastructure": {"annotations": {"service.beta.kubernetes.io/azure-load-balancer-internal": "false"}},`, true, "a", "SeparationIgnored")
 	f("g", `"addresses": [{"type": "IPAddress", "value": "10.0.0.1"}],`, true, "404", "AddressNotUsable")
+	f("g", `"addresses": [{"type": "IPAddress", "routability": "Cluster"}],`, false, "404", "AddressNotAssigned")
 	for _, part := range []string{`"labels": {"team": "internal-tools"}`, `"annotations": {"a/azure-load-balancer-internal": "False"}`, `"annotations": {"a/internal-hostname": "a.corp"}`} {
 		f("g", `"infrastructure": {`+part+`},`, true, "a", "!AddressNotAssigned")
 	}

@@ -3,6 +3,7 @@ package ingress
 import (
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 )
@@ -58,5 +59,41 @@ func TestFeaturesAsNames(t *testing.T) {
 	c := put(t, &new(objects).GatewayClasses, `{"status": {"supportedFeatures": ["HTTPRoute", {"name": "Gateway"}]}}`)
 	if got := fmt.Sprint(c.Status.SupportedFeatures); got != "[{HTTPRoute} {Gateway}]" {
 		t.Error(got)
+	}
+}
+
+// TestFilterOfListener: from version 1.7, a listener can have a login. Neither its own routes nor those of a wildcard serve its host without it.
+func TestFilterOfListener(t *testing.T) {
+	f := func(filters, want, status string) {
+		t.Helper()
+		w := newWorld(t)
+		w.gateway("g", `"listeners": [{"name": "own", "hostname": "x.test", "port": 80, "protocol": "HTTP", "filters": `+filters+`},
+			{"name": "wide", "port": 80, "protocol": "HTTP"}]`)
+		putRoute(t, w.objects, "own", `"x.test"`, "{"+to("a")+"}").Spec.ParentRefs[0].SectionName = "own"
+		putRoute(t, w.objects, "wide", "", "{"+to("b")+"}").Spec.ParentRefs[0].SectionName = "wide"
+		w.want("/", want)
+		w.wrote(status)
+	}
+	f(`{"requests": [{"type": "ExternalAuth", "externalAuth": {"protocol": "HTTP"}}]}`, "404", "the filter ExternalAuth")
+	f(`{"connections": [{"type": "New"}]}`, "404", "UnsupportedValue")
+	f(`{"requests": []}`, "a", "!UnsupportedValue")
+}
+
+// TestRoutability: from version 1.7, a Gateway can ask for an address that only some reach.
+func TestRoutability(t *testing.T) {
+	for _, pool := range [][]netip.Prefix{nil, {netip.MustParsePrefix("192.0.2.0/28")}} {
+		for scope, isServed := range map[string]bool{"": true, "Cluster": false, "example.com/vpc": false} {
+			w := newWorld(t)
+			w.settings.GatewayAddresses = pool
+			w.gateway("g", `"addresses": [{"type": "IPAddress", "routability": "`+scope+`"}], "listeners": [{"name": "http", "port": 8080, "protocol": "HTTP"}]`)
+			w.Gateways["ns/g"].Status.Addresses = []gatewayAddress{{Type: "IPAddress", Value: "192.0.2.1"}}
+			putRoute(t, w.objects, "r", `"x.test"`, "{"+to("a")+"}").Spec.ParentRefs[0].SectionName = "http"
+			if !isServed {
+				w.wrote("AddressNotAssigned", `!"192.0.2.1"`)
+			}
+			if pool != nil && (len(w.settle().listeners) > 0) != isServed {
+				t.Errorf("%q: listeners %+v", scope, w.settle().listeners)
+			}
+		}
 	}
 }
