@@ -18,7 +18,7 @@ build_suite() {
   local quick=('-gcflags=k8s.io/...=-N -l -dwarf=false' '-gcflags=sigs.k8s.io/...=-N -l -dwarf=false')
   [ -x "$dir/suite" ] && return 0
   mkdir -p "$dir/crds" &&
-    go -C test/conformance build "${quick[@]}" -o "$dir/echo-basic" sigs.k8s.io/gateway-api/conformance/echo-basic &&
+    go -C test/conformance build "${quick[@]}" -o "$dir/echo-basic" sigs.k8s.io/gateway-api-conformance-images/echo-basic &&
     go -C test/conformance mod download sigs.k8s.io/gateway-api &&
     install -m 644 "$(go -C test/conformance list -m -f '{{.Dir}}' sigs.k8s.io/gateway-api)"/config/crd/standard/*.yaml "$dir/crds" &&
     go -C test/conformance test -c -vet=off "${quick[@]}" -o "$dir/suite" .
