@@ -114,6 +114,8 @@ func Value(subject, attribute string) (value string) {
 		} else if i == len(subject) || subject[i] == ',' || subject[i] == '+' {
 			if name, text, _ := strings.Cut(subject[begin:i], "="); name == attribute {
 				value, count = text, count+1
+			} else if strings.HasPrefix(text, "#") && nameOf(name) == attribute { // it is no text
+				return ""
 			}
 			begin = i + 1
 		}

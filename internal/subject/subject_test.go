@@ -90,3 +90,12 @@ func TestDifferentSubjects(t *testing.T) {
 		seen[text] = name
 	}
 }
+
+// TestValueThatIsNoText: it counts as a second one, because a member can read it.
+func TestValueThatIsNoText(t *testing.T) {
+	for other, want := range map[string]string{"OU=bytes b": "a", "CN=bytes b": "", "CN=b": ""} {
+		if c := certificate(t, "CN=a", other); Value(Of(c), "CN") != want || Value(Sorted(c), "CN") != want {
+			t.Errorf("%q has the value %q, want %q", Of(c), Value(Of(c), "CN"), want)
+		}
+	}
+}
