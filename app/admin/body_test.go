@@ -157,3 +157,12 @@ func TestEmptyChoice(t *testing.T) {
 		t.Errorf("a deletion with an empty ID: %d %s", w.Code, w.Body)
 	}
 }
+
+func TestFieldOfWrongElement(t *testing.T) {
+	var into struct {
+		Groups []struct{ Names []string }
+	}
+	if got := wrongField(json.Unmarshal([]byte(`{"groups": [{}, {"names": [true]}]}`), &into)); got != "groups[1].names[0]" {
+		t.Error(got)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -371,7 +372,7 @@ func decodeBody(w http.ResponseWriter, r *http.Request, into any) bool {
 // wrongField returns the field that an error of package json or order is about; empty: none.
 func wrongField(err error) string {
 	if e, is := errors.AsType[*json.UnmarshalTypeError](err); is {
-		return e.Field
+		return regexp.MustCompile(`\.(\d+)\b`).ReplaceAllString(e.Field, "[$1]") // as package order names an element
 	}
 	quoted, _ := strings.CutPrefix(err.Error(), "json: unknown field ")
 	name, _ := strconv.Unquote(quoted)

@@ -33,7 +33,7 @@ func TestCheckIngress(t *testing.T) {
 	f("{apiVersion: v1, kind: List, items: ["+object("N/proxy-cookie-path: / /a")+"]}", 0, "^different .*proxy-cookie-path.*way out: let the application")
 	f(object("N/enable-modsecurity: 'true'"), 1, `"result": "refused".*modsecurity.*"way_out": "put a firewall`, "-o", "json")
 	f(object(`"N/auth-\e[2J": x`), 1, `^refused [^\x1b]*$`)
-	f(object("N/ssl-redirect: true"), 1, "^refused .*need quotes")
+	f(object("N/ssl-redirect: true"), 1, "^refused .*the annotation nginx.ingress.kubernetes.io/ssl-redirect has the type bool.*need quotes")
 	f(object("")+"\n---\n{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {type: ExternalName}}", 1, "way out: set ingress.external_names")
 	f(object("")+settings, 1, "^refused .*block-user-agents")
 	f(object("")+settings, 1, "does not serve the class nginx-public.*problem: .*nginx_config_map names none", "-c", writeConf(t, goodConf+"\ningress: {classes: [nginx]}\n"))

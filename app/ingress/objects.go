@@ -3,6 +3,9 @@ package ingress
 import (
 	"crypto/tls"
 	"encoding/json"
+	"encoding/json/jsontext"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -109,6 +112,12 @@ type annotations map[string]string
 func (a *annotations) UnmarshalJSON(data []byte) error {
 	var all map[string]string
 	err := json.Unmarshal(data, &all)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		if wrong.Field == "" {
+			return fmt.Errorf("the annotations have the type %s; expected names with values", wrong.Value)
+		}
+		return fmt.Errorf("the annotation %s has the type %s; expected text", jsontext.Pointer(wrong.Field).LastToken(), wrong.Value)
+	}
 	maps.DeleteFunc(all, func(name, _ string) bool {
 		prefix, short, _ := strings.Cut(strings.ToLower(name), "/")
 		return name != classAnnotation && name != plainAnnotation && !strings.Contains(short, "source-range") && !isGuardName(short) && !strings.HasPrefix(short, "skipper-") &&

@@ -310,7 +310,7 @@ func TestKubernetesMisbehaves(t *testing.T) {
 	f("error page", "responded with status 502", always(502, "<html>"))
 	f("no list", "not a list", always(200, "{}"))
 	f("no JSON", "cannot read the list", always(200, "<html>"))
-	f("cut", "unexpected EOF", always(200, `{"kind": "ServiceList", "items": [`))
+	f("cut", "unexpected end of JSON input", always(200, `{"kind": "ServiceList", "items": [`))
 	f("elsewhere", "status 302", func(w http.ResponseWriter, r *http.Request) bool {
 		http.Redirect(w, r, "http://other.test", http.StatusFound)
 		return true

@@ -112,7 +112,7 @@ func readableJSONError(data []byte, at int, err error) error {
 	var kind *json.UnmarshalTypeError
 	switch {
 	case errors.As(err, &syntax):
-		at += int(syntax.Offset) - 1 // Offset is behind the wrong byte
+		at += text.JSONMistake(data[at:], syntax)
 		if err = fmt.Errorf("%v; expected plain JSON, without comments or a comma before ] or }", syntax); strings.Contains(syntax.Error(), "unexpected end") {
 			at, err = len(data), errors.New("it ends too early")
 		}

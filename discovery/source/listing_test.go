@@ -38,6 +38,8 @@ func TestParseMembers(t *testing.T) {
 	f("[\n{\"domain\": 5}]", `found number in "domain"; expected a string`)
 	f(`[{"http": "80"}]`, `found string in "http"; expected a whole number`)
 	f("[{}\n,]", "line 2 column 2")
+	f("[\n{\"id\": \"\\u1\"\n\n\n}]", "line 2 column 9: ")
+	f("[{“id”: 1}]", "line 1 column 3: ")
 	f("[{", "it ends too early")
 	f("[] []", "line 1 column 4: ")
 	f(`[{"hots": "x"}]`, `unknown field "hots"`)

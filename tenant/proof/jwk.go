@@ -21,6 +21,7 @@ import (
 
 	"jetway/internal/pemfile"
 	"jetway/internal/problem"
+	"jetway/internal/text"
 )
 
 // key is a key that checks signatures.
@@ -242,7 +243,7 @@ func splitKeySet(data []byte) ([]json.RawMessage, error) {
 	}
 	err := json.Unmarshal(data, &set)
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-		return nil, problem.New(fmt.Sprintf("is no set of keys: its JSON has a mistake in line %d", 1+bytes.Count(data[:syntax.Offset], []byte("\n"))), expected)
+		return nil, problem.New(fmt.Sprintf("is no set of keys: its JSON has a mistake in line %d", 1+bytes.Count(data[:text.JSONMistake(data, syntax)], []byte("\n"))), expected)
 	} else if err != nil || len(set.Keys) > keysMax || set.Keys == nil && set.Kty == "" {
 		return nil, problem.New("is no set of keys", expected)
 	} else if set.Kty != "" {

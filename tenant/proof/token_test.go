@@ -410,7 +410,7 @@ func TestKeysOfPeers(t *testing.T) {
 func TestKeysFiles(t *testing.T) {
 	const key = `{"kty": "OKP", "crv": "Ed25519", "x": "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA+/A="}`
 	for text, want := range map[string]string{key: "<nil>", `{"keys": [` + key + `]}`: "<nil>", "\n": "is empty", "{\"keys\": [\n" + key + ",\n]}": "mistake in line 3",
-		"// ours\n" + key: "mistake in line 1", `{"use": "enc", ` + key[1:]: `the use "enc"`, `{"alg": "RS256", ` + key[1:]: `the alg "RS256"`, `{"kty": "rsa"}`: `the kty "rsa"`,
+		"// ours\n" + key: "mistake in line 1", "{\"kty\": \"\\u1\"\n\n\n}": "mistake in line 1", `{"use": "enc", ` + key[1:]: `the use "enc"`, `{"alg": "RS256", ` + key[1:]: `the alg "RS256"`, `{"kty": "rsa"}`: `the kty "rsa"`,
 		`{"kty": "RSA", "n": "AQAB", "e": "AQAB"}`: "17 bits", `{"kty": "oct", "k": "AQAB"}`: "too short", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY"})): "a private key"} {
 		if _, err := parseKeysFile([]byte(text)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: got %v, want %s", text, err, want)
