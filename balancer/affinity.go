@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -178,8 +179,19 @@ func (r *Router) formerMemberIDLocked(m *Member, key upstreamKey) uint64 {
 	return 0
 }
 
-// HasChoice reports whether there are at least two members to choose from.
-func (v *ListenerView) HasChoice() bool { return len(v.slots) > 1 }
+// CanHaveChoice reports whether there are at least two members to choose from, or a second one can come at any time.
+func (v *ListenerView) CanHaveChoice() bool { return len(v.slots) > 1 || v.hasFound }
+
+// hasFoundMember reports whether a member is not from the configuration.
+func (c *Cluster) hasFoundMember() bool {
+	return slices.ContainsFunc(c.Upstreams, func(u *Upstream) bool { return cmp.Or(u.Member().Source, SourceStatic) != SourceStatic })
+}
+
+// OmitsCookie reports whether the cluster sets no cookie, because it has only one static member.
+func (c *Cluster) OmitsCookie() bool {
+	a := &c.Config.Affinity
+	return a.Mode == AffinityCookie && !a.SetCookieEvenForOneMember && len(c.Upstreams) < 2 && !c.hasFoundMember()
+}
 
 // SessionEndpoint returns the endpoint for the sessions of a member at now
 // (Unix nanoseconds). It returns nil if the member is gone or not available.

@@ -124,6 +124,7 @@ type ListenerView struct {
 	publicPort   uint16
 	tls          bool
 	isUnmapped   bool // it has all members, at their own ports
+	hasFound     bool // see hasFoundMember
 	config       *ClusterConfig
 	state        *ClusterState
 	zones        *zoneViews // nil: the zone of a member does not matter
@@ -198,7 +199,7 @@ func (c *Cluster) addView(l Listener, r *Router) {
 	isAllowed := len(c.Config.Listeners) == 0 || slices.ContainsFunc(r.cfg.Listeners, func(same Listener) bool {
 		return same.PublicPort == l.PublicPort && same.TLS == l.TLS && slices.Contains(c.Config.Listeners, same.Name)
 	})
-	v := ListenerView{publicPort: l.PublicPort, tls: l.TLS, isUnmapped: true, config: c.Config, state: c.State, backups: &c.State.backups,
+	v := ListenerView{publicPort: l.PublicPort, tls: l.TLS, isUnmapped: true, hasFound: c.hasFoundMember(), config: c.Config, state: c.State, backups: &c.State.backups,
 		policy: policyNamed(c.Config.Balance), randomSource: r.opts.Random, outages: &r.outages, slots: make([]memberSlot, 0, len(c.Upstreams))}
 	for k, u := range c.Upstreams {
 		port, tls := c.Config.PortFor(u.Member(), l, https)

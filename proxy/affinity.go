@@ -69,7 +69,7 @@ func (a *affinity) findSession(failOver bool) fault {
 	}
 	switch a.config = cfg; cfg.Mode {
 	case balancer.AffinityCookie:
-		if cfg.SetCookieEvenForOneMember || r.decision.View == nil || r.decision.View.HasChoice() || r.decision.IsMoving() || r.decision.SplitByChance() != nil {
+		if cfg.SetCookieEvenForOneMember || r.decision.View == nil || r.decision.View.CanHaveChoice() || r.decision.IsMoving() || r.decision.SplitByChance() != nil {
 			a.readJetwayCookie()
 		} else if a.findJetwayCookie(); !a.stripCookies {
 			a.config = nil

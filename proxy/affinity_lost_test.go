@@ -211,6 +211,21 @@ func TestCookieModeAlone(t *testing.T) {
 	}
 }
 
+// TestCookieOfFoundMember: its source can find a second one at any time, and then the users must stay.
+func TestCookieOfFoundMember(t *testing.T) {
+	for _, source := range []string{balancer.SourceKubernetes, balancer.SourceDNS, balancer.SourceAWS, balancer.SourceExec, balancer.SourceStatic} {
+		s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie})
+		s.list[0].Source = source
+		s.without("m1", "m2")
+		cookie := s.get("/", "").set
+		s.want("cookie of "+source, cookie != "", source != balancer.SourceStatic)
+		s.without()
+		for i := 0; i < 6 && cookie != ""; i++ {
+			s.want("member", s.get("/", cookie).member, "m0")
+		}
+	}
+}
+
 // TestCookieModeMaxAge: the cookie is renewed before browsers delete it.
 func TestCookieModeMaxAge(t *testing.T) {
 	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie, Timeout: 24 * time.Hour, Cookie: balancer.StickyCookie{MaxAge: 4 * time.Hour}})

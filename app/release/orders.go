@@ -229,7 +229,7 @@ func (k *Keeper) checkDomains(r *Record) (notes []string, err error) {
 			notes = append(notes, h.Pattern+": stays where it is, because "+r.To+" does not list this host")
 		case !from.Config.Affinity.Enabled() || from.Config.Affinity.Mode == balancer.AffinitySource:
 			notes = append(notes, fmt.Sprintf("%s: affinity.mode is %s, so all requests of a tenant move at once", h.Pattern, from.Config.Affinity.Mode))
-		case from.Config.Affinity.Mode == balancer.AffinityCookie && !from.Config.Affinity.SetCookieEvenForOneMember && len(from.Upstreams) < 2:
+		case from.OmitsCookie():
 			notes = append(notes, fmt.Sprintf("%s: %s has one member and has set no cookie, so the first tenants move at once", h.Pattern, r.From))
 		}
 	}
