@@ -3,9 +3,9 @@
 # the programs. The last line has the counts. JETWAY_SUITE_FLAGS=-run-test=NAME runs one test.
 # With an argument, it runs the tests of test/membership with this name instead, in the same control plane.
 #
-# Jetway does not claim the features of these tests: HTTPRouteRequestMirror, -MultipleMirrors and -PercentageMirror (mirroring), HTTPRouteRetry
-# (retries by status), GatewayInfrastructureMetadata and GatewayInvalidParametersRef (pods for a Gateway), HTTPRouteDisallowedKind and
-# ListenerSetAllowedRoutesSupportedKinds (TLSRoute).
+# Jetway does not claim the features of these tests: HTTPRouteRequestMirror, -MultipleMirrors and -PercentageMirror (mirroring), HTTPRouteRetry...
+# (retry), GatewayInfrastructureMetadata and GatewayInvalidParametersRef (pods for a Gateway), HTTPRouteDisallowedKind, BackendTLSPolicyTLSRouteTerminate
+# and ListenerSetAllowedRoutesSupportedKinds (TLSRoute), HTTPRouteBackendURLRewrite, GRPCRouteRequestHeaderModifier and ...SameHostnameIntersection.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . test/steps.sh

@@ -12,6 +12,9 @@ import (
 	"time"
 )
 
+// conditionsMax is the most that a list of conditions can have.
+const conditionsMax = 8
+
 type (
 	condition struct {
 		Type               string `json:"type"`
@@ -94,12 +97,18 @@ func applies(kind string, f *fault) condition {
 }
 
 // stamp completes conditions. One that had the same status before keeps its time.
+// Those of other programs have a domain in their type, and stay where they are.
 func (t *translation) stamp(m *metadata, before []condition, list ...condition) []condition {
 	for i := range list {
 		c := &list[i]
 		c.ObservedGeneration, c.LastTransitionTime, c.Message = m.Generation, t.now, string([]rune(clip(c.Message)))
 		if at := slices.IndexFunc(before, func(b condition) bool { return b.Type == c.Type && b.Status == c.Status }); at >= 0 {
 			c.LastTransitionTime = before[at].LastTransitionTime
+		}
+	}
+	for i, b := range before {
+		if strings.Contains(b.Type, "/") && b.Type != interrupted && len(list) < conditionsMax {
+			list = slices.Insert(list, min(i, len(list)), b)
 		}
 	}
 	return list

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -95,5 +96,19 @@ func TestRoutability(t *testing.T) {
 				t.Errorf("%q: listeners %+v", scope, w.settle().listeners)
 			}
 		}
+	}
+}
+
+// TestConditionsOfOthers: they keep their place and content, as far as the schema has room. Those of the API itself are Jetway's.
+func TestConditionsOfOthers(t *testing.T) {
+	tr, m := &translation{now: "now"}, &metadata{Generation: 2}
+	dns := condition{Type: "dns.example/Ready", Status: "True", ObservedGeneration: 1, LastTransitionTime: "then"}
+	own := func() []condition { return []condition{holds("Accepted", nil), holds("Programmed", nil)} }
+	after := tr.stamp(m, []condition{{Type: "Accepted"}, dns, {Type: "Ready"}, {Type: interrupted}}, own()...)
+	if len(after) != 3 || after[1] != dns || !slices.Equal(tr.stamp(m, after, own()...), after) {
+		t.Errorf("%+v", after)
+	}
+	if after = tr.stamp(m, slices.Repeat([]condition{dns}, 8), own()...); len(after) != 8 || after[7].Type != "Programmed" {
+		t.Errorf("%+v", after)
 	}
 }
