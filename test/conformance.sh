@@ -5,7 +5,8 @@
 #
 # Jetway does not claim the features of these tests: HTTPRouteRequestMirror, -MultipleMirrors and -PercentageMirror (mirroring), HTTPRouteRetry...
 # (retry), GatewayInfrastructureMetadata and GatewayInvalidParametersRef (pods for a Gateway), HTTPRouteDisallowedKind, BackendTLSPolicyTLSRouteTerminate
-# and ListenerSetAllowedRoutesSupportedKinds (TLSRoute), HTTPRouteBackendURLRewrite, GRPCRouteRequestHeaderModifier and ...SameHostnameIntersection.
+# and ListenerSetAllowedRoutesSupportedKinds (TLSRoute), HTTPRouteBackendURLRewrite (a rewrite for one backend) and
+# ...SameHostnameIntersection (routes whose hostnames are the same within their listener count as equally specific).
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . test/steps.sh

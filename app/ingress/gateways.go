@@ -78,7 +78,7 @@ func (t *translation) addRoutesOf(gateways []*gatewayState) {
 // acceptClasses returns the names of the classes that Jetway serves.
 func (t *translation) acceptClasses() map[string]bool {
 	var features []feature // sorted, as the API wants them
-	names := strings.Fields(`BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule Gateway GatewayAddressEmpty
+	names := strings.Fields(`BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule GRPCRouteRequestHeaderModifier Gateway GatewayAddressEmpty
 		GatewayBackendClientCertificate GatewayFrontendClientCertificateValidation GatewayFrontendClientCertificateValidationInsecureFallback
 		GatewayHTTPListenerIsolation GatewayHTTPSListenerDetectMisdirectedRequests GatewayPort8080 GatewayStaticAddresses HTTPRoute
 		HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode HTTPRoute308RedirectStatusCode HTTPRouteBackendProtocolH2C
