@@ -102,7 +102,14 @@ func unknownKeyOffset(text []byte, err error) int {
 	if !ok {
 		return 0
 	}
-	return max(0, bytes.Index(text, []byte(key)))
+	for at := 0; ; at++ { // a value can have the same text
+		i := bytes.Index(text[at:], []byte(key))
+		if i < 0 {
+			return 0
+		} else if at += i; bytes.HasPrefix(bytes.TrimSpace(text[at+len(key):]), []byte(":")) {
+			return at
+		}
+	}
 }
 
 // readableJSONError rewrites a JSON error for the author of the list: line,
@@ -117,8 +124,10 @@ func readableJSONError(data []byte, at int, err error) error {
 			at, err = len(data), errors.New("it ends too early")
 		}
 	case errors.As(err, &kind):
-		at += int(kind.Offset)
-		if found := announce.Clip(kind.Value); kind.Field == "" { // it has all digits of a number
+		isMember, found := at > 0, announce.Clip(kind.Value) // it has all digits of a number
+		if at += int(kind.Offset); kind.Field == "" && isMember {
+			err = fmt.Errorf("found %s; expected a member, such as {...}", found)
+		} else if kind.Field == "" {
 			err = fmt.Errorf("found %s; expected a JSON array of members, such as [{...}]", found)
 		} else {
 			err = fmt.Errorf("found %s in %q; expected %s", found, announce.Clip(kind.Field), expectedKind(kind.Type.String()))

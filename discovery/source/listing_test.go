@@ -40,6 +40,8 @@ func TestParseMembers(t *testing.T) {
 	f("[{}\n,]", "line 2 column 2")
 	f("[\n{\"id\": \"\\u1\"\n\n\n}]", "line 2 column 9: ")
 	f("[{“id”: 1}]", "line 1 column 3: ")
+	f("[\n{\"host\": \"htp\",\n\"htp\" : 1}]", `line 3 column 1: unknown field "htp"`)
+	f("[\n 5]", "found number; expected a member")
 	f("[{", "it ends too early")
 	f("[] []", "line 1 column 4: ")
 	f(`[{"hots": "x"}]`, `unknown field "hots"`)
