@@ -190,7 +190,7 @@ func (c *Cluster) hasFoundMember() bool {
 // OmitsCookie reports whether the cluster sets no cookie, because it has only one static member.
 func (c *Cluster) OmitsCookie() bool {
 	a := &c.Config.Affinity
-	return a.Mode == AffinityCookie && !a.SetCookieEvenForOneMember && len(c.Upstreams) < 2 && !c.hasFoundMember()
+	return a.Mode == AffinityCookie && !a.SetCookieEvenForOneMember && len(c.Upstreams) == 1 && !c.hasFoundMember()
 }
 
 // SessionEndpoint returns the endpoint for the sessions of a member at now
