@@ -19,13 +19,21 @@ import (
 func (d *decoder) withOldDefaults(keys *key) *key {
 	if at := valueOf(valueOf(d.root, "loadbalancer"), "compatibility"); at != nil {
 		text, _, _ := expandVariables(at.Value, d.lookupEnv) // the decoder reports mistakes
-		release, _ := compat.ParseRelease(text)
-		for path, value := range release.Defaults() {
+		d.release, _ = compat.ParseRelease(text)
+		for path, value := range d.release.Defaults() {
 			k := keys.child(path)
 			k.tag = reflect.StructTag(fmt.Sprintf("default:%q ", value)) + k.tag
 		}
 	}
 	return keys
+}
+
+// withHint ends a warning about something that only the first release had, unless the file has followed that hint.
+func (d *decoder) withHint(warning string) string {
+	if d.release == compat.First {
+		return warning
+	}
+	return warning + "; " + compat.Hint
 }
 
 // renameOldKeys gives the old keys of the section n their names of today, and warns about them.
@@ -46,7 +54,7 @@ func (d *decoder) renameOldKeys(s *key, n *yaml.Node) {
 			remove(n, name.Value)
 			return
 		}
-		d.warn(name, fmt.Sprintf("key %s is an old name; %s", quote(name.Value), compat.Hint), quote(today))
+		d.warn(name, d.withHint(fmt.Sprintf("key %s is an old name", quote(name.Value))), quote(today))
 		name.Value = today
 	}
 }
@@ -65,7 +73,7 @@ func (d *decoder) checkCompatibility(c *Config) {
 		if r == compat.First {
 			s.TrackFile = old
 		} else if _, err := os.Stat(old); err == nil && d.lookupEnv != nil {
-			d.warn(d.at(&c.Standby), fmt.Sprintf("Jetway no longer writes the track file %q of release %s; %s", old, compat.First, compat.Hint),
+			d.warn(d.at(&c.Standby), d.withHint(fmt.Sprintf("Jetway no longer writes the track file %q of release %s", old, compat.First)),
 				`that key, or a new configuration from "jetway keepalived"; then remove the file`)
 		}
 	}
@@ -104,7 +112,7 @@ func (d *decoder) useEmbedded(t *directory.Config, stateDir string) {
 	if d.at(&t.MaxShrink) == nil {
 		t.MaxShrink = 1 // an operator could remove any number of tenants
 	}
-	d.warn(d.embedded, fmt.Sprintf("the embedded directory is now a tenants file; Jetway migrates %q once and leaves it as it is; %s", db, compat.Hint), "file: "+t.TenantsFile)
+	d.warn(d.embedded, d.withHint(fmt.Sprintf("the embedded directory is now a tenants file; Jetway migrates %q once and leaves it as it is", db)), "file: "+t.TenantsFile)
 }
 
 // warnOldTenants warns about tenants of the embedded directory that are not in use.

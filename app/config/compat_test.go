@@ -38,6 +38,7 @@ services: {a: {hosts: [a.test], %s domains: {d: {sub_domains: {worker: {}}}}}}`,
 	for _, first := range []string{"0.1.0", "0.1", "v0.1.0", "32fab92"} {
 		f("compatibility: "+first, "", "true never false same /lb1.track", 0)
 	}
+	f("compatibility: 0.1.0", "autoscale: {calm: 1m},", "true never false same /lb1.track", 0)
 	f(`compatibility: "${RELEASE}", via: false`, "rewrite: {location: true},", "false never true same /lb1.track", 0)
 }
 

@@ -14,6 +14,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"jetway/internal/command"
+	"jetway/internal/compat"
 	"jetway/internal/files"
 	"jetway/internal/journal"
 	"jetway/internal/problem"
@@ -39,6 +40,7 @@ type decoder struct {
 	levelAbove   map[*yaml.Node]*yaml.Node // what a section for such a domain changes, see changedBy
 	nodePaths    map[*yaml.Node]string     // see pathOf; nil until there is a problem
 	embedded     *yaml.Node                // see renameOldKeys
+	release      compat.Release            // see withOldDefaults
 	problems     Problems
 	warnings     Problems
 	shortage     error // see files.IsShortage; with one, a problem need not be a mistake

@@ -85,6 +85,7 @@ func TestMalformedMember(t *testing.T) {
 	f("domain: as.shared.domain\n", "", `"domain"`)
 	f("as.shared.domain", "as shared", ":1:", `"as shared"`, `"domain"`)
 	f("domain: as", "dommain: as", ":1:", `"dommain"`)
+	f("zone: rack-7", "colour: red", ":10:", `"colour"`, "one of ", "port_mapping", "state_dir")
 	f("domain: as.shared.domain", "domain: [a, b]", ":1:", "domain")
 	f("mgt,worker", "mgt,mgt", ":2:", `"sub_domain"`)
 	f("id: w1", "id: w 1", ":3:", `"id"`)

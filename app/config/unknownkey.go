@@ -195,11 +195,10 @@ func (d *decoder) anyKey(s *key, name string) string {
 	for _, k := range s.keys {
 		known = append(known, k.name)
 	}
-	var places []string
-	if d.keys != nil { // a file of tenants or of a member has no other sections
-		places = placesOfKey(d.keys, "", name)
+	if d.keys == nil { // a file of tenants or of a member has no other sections, and the reference lacks its keys
+		return "one of " + strings.Join(known, ", ")
 	}
-	switch {
+	switch places := placesOfKey(d.keys, "", name); {
 	case len(known) <= keysShownMax && len(places) != 1, len(known) <= 2*keysShownMax && !s.isLevel():
 		return "one of " + strings.Join(known, ", ")
 	case len(places) > 0:
