@@ -287,7 +287,9 @@ func createTenant(c *Call, in *struct {
 	case err != nil:
 		return nil, err
 	case isRepeat:
-		c.Note("the tenant exists already, and nothing has changed")
+		if c.Note("the tenant exists already, and nothing has changed"); t.Name != name {
+			c.Note(fmt.Sprintf("it was renamed, and is now called %q", t.Name))
+		}
 		return c.result(t), nil
 	case !c.dryRun && !c.Stored.WithID(t.ID).IsSame(t):
 		return nil, conflict(&FieldError{"id", fmt.Errorf("another load balancer has given the ID %d to another tenant at the same time", t.ID)})

@@ -81,6 +81,7 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 	key := b.mustRun(t, "tenants", "key", "add", "new")
 	b.mustRun(t, "tenants", "set", "new", "--name", "newer", "--hosts", "new.example=newer.app.test", "--issuer-ids", "org_1,org_2")
 	expect(t, all, "new.example", key, "private newer 951")
+	contains(t, b.mustRun(t, "tenants", "add", "new", "--id", "951", "-o", "json"), "nothing has changed", `now called \"newer\"`)
 	contains(t, b.mustRun(t, "tenants", "set", "newer", "--plan", "gold"), "nothing has changed")
 	contains(t, b.mustRun(t, "tenants", "set", "off", "--state", "active", "-o", "json"), `"current_state": "disabled"`, "--active")
 	revoked := b.mustRun(t, "tenants", "key", "add", "newer", "--name", "leaked")
