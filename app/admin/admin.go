@@ -201,8 +201,7 @@ type Server struct {
 	pageStates         [2]sharedResponse // for all users of this machine, and for operators
 	loginLinks         issuedSecrets
 	browserLogins      issuedSecrets
-	stopping           chan struct{} // closed when Run stops
-	fresh              freshConns
+	ending
 }
 
 // stats are the counters of the API.
@@ -218,7 +217,6 @@ type stats struct {
 const (
 	bodySizeMax        = 64 << 10
 	headerSizeMax      = 64 << 10        // a block can have 1,000 IPv6 networks in its URL
-	stopTimeout        = 2 * time.Second // for running responses when the server stops
 	requestSlotTimeout = 5 * time.Second // to wait for one of requestSlotsMax places
 )
 
@@ -237,7 +235,7 @@ func New(cfg Config, src Dependencies, log zerolog.Logger) (*Server, error) {
 		tenantReaders: tenantReaders{together: quota{reads: newRateLimiter(readsPerSecond), requestSlots: make(chan struct{}, 2*oneTenantSlotsMax)}, byID: map[tenant.ID]*tenantReader{}},
 		socketQuota:   newQuota(readsPerSecond, changesPerSecond), authFailureLimiter: newRateLimiter(authFailuresPerSecond), logLimiter: newRateLimiter(1), suggestions: newRateLimiter(1),
 		strangerRequests: newRateLimiter(strangerRequestsPerSecond), publicCPU: newRateLimiter(publicCPUShare),
-		strangers: connlimit.New(connlimit.PortMax(), 0), stopping: make(chan struct{}),
+		strangers: connlimit.New(connlimit.PortMax(), 0), ending: newEnding(),
 		loginLinks: issuedSecrets{age: loginLinkAge, max: loginLinksMax}, browserLogins: issuedSecrets{age: loginAge, max: loginsMax}}
 	for i := range s.signUpQuotas {
 		s.signUpQuotas[i] = newQuota(tenantReadsPerSecond, tenantChangesPerSecond)
@@ -255,14 +253,14 @@ func New(cfg Config, src Dependencies, log zerolog.Logger) (*Server, error) {
 		return nil, err
 	}
 	s.http = &http.Server{
-		Handler:           handler,
+		Handler:           s.fresh.noteRequests(handler),
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       10 * time.Second,
 		WriteTimeout:      60 * time.Second, // a reload may have to wait for the previous one
 		IdleTimeout:       60 * time.Second,
 		MaxHeaderBytes:    headerSizeMax,
 		ConnContext:       withConn,
-		ConnState:         s.fresh.note,
+		ConnState:         s.fresh.noteState,
 		ErrorLog:          connectionLog(log),
 	}
 	s.http.RegisterOnShutdown(s.fresh.close)
@@ -372,34 +370,4 @@ func (s *Server) Address() net.Addr {
 		return nil
 	}
 	return s.listener.Addr()
-}
-
-// Run serves the API until ctx ends. It returns earlier only with an error.
-func (s *Server) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	var serving sync.WaitGroup
-	defer serving.Wait()
-	defer cancel()
-	serving.Go(func() { s.serveSocket(ctx) })
-	serving.Go(func() { s.standstill.Watch(ctx, func(time.Duration) {}) })
-	failed := make(chan error, 1)
-	if s.listener != nil {
-		serving.Go(func() { failed <- s.http.Serve(s.listener) }) // net/http recovers panics of its handlers
-	}
-	select {
-	case err := <-failed:
-		return fmt.Errorf("cannot serve the admin API on %q: %w", s.cfg.Address, err)
-	case <-ctx.Done():
-	}
-	if s.listener != nil {
-		s.listener.Close()
-	}
-	s.fresh.await()
-	close(s.stopping)
-	grace, end := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
-	defer end()
-	if s.http.Shutdown(grace); grace.Err() != nil {
-		s.http.Close() // cut off responses that are still running
-	}
-	return nil
 }

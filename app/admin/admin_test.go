@@ -11,10 +11,8 @@ import (
 	"net/http/httptest"
 	"os"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -337,60 +335,6 @@ func TestMetricsOfHostileMembers(t *testing.T) {
 	if w.Code != 200 || strings.Count(w.Body.String(), "\njetway_member_up{") != 2 {
 		t.Fatalf("%d\n%s", w.Code, w.Body)
 	}
-}
-
-func TestStopServesFirstRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newFixture(t, Config{})
-		client, server := net.Pipe()
-		s.listener = &oneConn{conn: server, closed: make(chan struct{})}
-		ctx, stop := context.WithCancel(t.Context())
-		go s.Run(ctx)
-		synctest.Wait()
-		stop()
-		time.Sleep(firstRequestWait / 2)
-		go io.WriteString(client, "GET /ping HTTP/1.1\r\nHost: localhost\r\n\r\n")
-		if response, _ := io.ReadAll(client); !strings.HasPrefix(string(response), "HTTP/1.1 ") {
-			t.Errorf("the response is %q", response)
-		}
-		time.Sleep(stopTimeout)
-	})
-}
-
-func TestStopLeavesSilentConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newFixture(t, Config{})
-		_, server := net.Pipe()
-		s.listener = &oneConn{conn: server, closed: make(chan struct{})}
-		ctx, stop := context.WithTimeout(t.Context(), time.Second)
-		defer stop()
-		err := s.Run(ctx)
-		if end, _ := ctx.Deadline(); err != nil || time.Since(end) > 2*firstRequestWait {
-			t.Errorf("the stop took %v: %v", time.Since(end), err)
-		}
-	})
-}
-
-// oneConn is a listener with one connection.
-type oneConn struct {
-	net.Listener
-	conn   net.Conn
-	closed chan struct{}
-	once   sync.Once
-}
-
-func (l *oneConn) Accept() (net.Conn, error) {
-	if c := l.conn; c != nil {
-		l.conn = nil
-		return c, nil
-	}
-	<-l.closed
-	return nil, net.ErrClosed
-}
-
-func (l *oneConn) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return nil
 }
 
 func TestServe(t *testing.T) {

@@ -37,7 +37,7 @@ func stoppingError() error { return order.Busy("Jetway is stopping; use another 
 // mayBeOutdated reports whether the token of a request can have ended unnoticed. After an upgrade, this process still follows
 // the store, but it would not learn that a token has left its file.
 func (s *Server) mayBeOutdated(r *http.Request) bool {
-	if !isOnHost(r) || !s.hasStopped() {
+	if isOnSocket(r) || !s.hasStopped() {
 		return false
 	}
 	who, known := s.identify(r)

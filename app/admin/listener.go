@@ -6,7 +6,6 @@ import (
 	"math"
 	"net"
 	"net/http"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -74,10 +73,14 @@ func (l *limitedListener) awaitTurn() bool {
 type connKey struct{}
 
 func withConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, withoutTLS(c))
+}
+
+func withoutTLS(c net.Conn) net.Conn {
 	if t, ok := c.(*tls.Conn); ok {
-		c = t.NetConn()
+		return t.NetConn()
 	}
-	return context.WithValue(ctx, connKey{}, c)
+	return c
 }
 
 // trustConn keeps the connection of an authorized request open when strangers
@@ -85,39 +88,5 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 func trustConn(r *http.Request) {
 	if c, ok := r.Context().Value(connKey{}).(*connlimit.Conn); ok {
 		c.Trust()
-	}
-}
-
-// firstRequestWait is how long a stop waits for the first request of a connection. An upgrade waits for it too.
-const firstRequestWait = 500 * time.Millisecond
-
-// freshConns has the connections that have sent no request yet. Shutdown of net/http would close them without a response, and
-// clients repeat only requests on connections that they have used before.
-type freshConns struct{ all sync.Map }
-
-func (f *freshConns) note(c net.Conn, state http.ConnState) {
-	if state == http.StateNew {
-		f.all.Store(c, nil)
-	} else {
-		f.all.Delete(c)
-	}
-}
-
-func (f *freshConns) await() {
-	for began := time.Now(); time.Since(began) < firstRequestWait; {
-		isEmpty := true
-		for range f.all.Range {
-			isEmpty = false
-		}
-		if time.Sleep(time.Millisecond); isEmpty { // net/http looks for a shutdown just after it has reported the request
-			return
-		}
-	}
-}
-
-// close is for the beginning of a shutdown, which serves no request of theirs any more, but would wait for them.
-func (f *freshConns) close() {
-	for c := range f.all.Range {
-		c.(net.Conn).Close()
 	}
 }

@@ -93,7 +93,9 @@ func (s *Server) protect(next http.Handler) http.Handler {
 			return
 		}
 		recorder, defaultStatus, name := &statusWriter{ResponseWriter: w}, http.StatusInternalServerError, who.String()
+		s.runningChanges.Add(1)
 		defer func() { // also after a panic, because the handler may have changed something
+			defer s.runningChanges.Add(-1)
 			s.stats.changesAccepted.Add(1)
 			s.log.Info().Str("operator", name).Str("from", origin(r)).Str("method", r.Method).Str("path", withoutTokens(r.URL.RequestURI())).
 				Int("status", cmp.Or(recorder.status, defaultStatus)).Msg("change requested through the admin API")

@@ -14,10 +14,14 @@ import (
 
 // heldBack sends a request to admin.host, without its body. finish sends that, and returns the response.
 func (f *fixture) heldBack(token, path string) (finish func(body string) *httptest.ResponseRecorder) {
+	return heldBackAt(f.onHost, token, path)
+}
+
+func heldBackAt(send func(*http.Request) *httptest.ResponseRecorder, token, path string) func(string) *httptest.ResponseRecorder {
 	r, done := bearing(token, stranger(http.MethodPost, path)), make(chan *httptest.ResponseRecorder)
 	in, out := io.Pipe()
 	r.Body, r.ContentLength = in, -1
-	go func() { done <- f.onHost(r) }()
+	go func() { done <- send(r) }()
 	synctest.Wait()
 	return func(body string) *httptest.ResponseRecorder {
 		io.Copy(out, strings.NewReader(body))
@@ -143,6 +147,7 @@ func TestReplacedProcessEndsSlowRequestsOfTheFile(t *testing.T) {
 		s := newFixture(t, Config{TokenFile: file})
 		token, level := s.heldBack(ofFile, "/api/v1/tokens"), s.heldBack(ofFile, "/api/v1/log-level")
 		stored := s.heldBack(s.token(t, "ann", "all"), "/api/v1/tokens")
+		atAddress := heldBackAt(s.do, ofFile, "/api/v1/tokens")
 		close(s.stopping)
 		f := func(w *httptest.ResponseRecorder, status int) {
 			t.Helper()
@@ -152,6 +157,7 @@ func TestReplacedProcessEndsSlowRequestsOfTheFile(t *testing.T) {
 		}
 		f(token(`{"name": "next", "scope": "all"}`), 503)
 		f(level(`{"level": "error"}`), 503)
+		f(atAddress(`{"name": "next", "scope": "all"}`), 503)
 		f(stored(`{"name": "third", "scope": "all"}`), 201)
 	})
 }

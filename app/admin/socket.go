@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -301,8 +302,11 @@ func (s *Server) closeSocket() {
 func (s *Server) serveSocket(ctx context.Context) {
 	tick := time.NewTicker(socketCheckInterval)
 	defer tick.Stop()
+	var accepting sync.WaitGroup
+	defer accepting.Wait()
 	for l := s.socket.Load(); l != nil; l = s.socket.Load() {
-		go s.http.Serve(&operatorListener{Listener: l.Listener, refused: &s.stats.connectionsRefused, auth: &s.auth}) // ends when l is closed
+		operators := &operatorListener{Listener: l.Listener, refused: &s.stats.connectionsRefused, auth: &s.auth}
+		accepting.Go(func() { s.http.Serve(operators) }) // ends when l is closed
 		for exists := true; exists; {
 			select {
 			case <-ctx.Done():

@@ -215,10 +215,11 @@ func (lb *loadBalancer) components() []component {
 				return commit, nil, err
 			}},
 		{name: "hosts", stage: stageBackground, run: lb.exclusively(lb.hosts.Run), prepare: lb.prepareHosts},
-		{name: "admin", stage: stageAdmin, run: lb.exclusively(lb.admin.Run), prepare: func(c *change) (commit, abort func(), err error) {
+		{name: "admin", stage: stageAdmin, run: lb.runAdmin, prepare: func(c *change) (commit, abort func(), err error) {
 			commit, err = lb.admin.Prepare(c.next.Admin.Config)
 			return commit, nil, err
 		}},
+		{name: "admin requests", stage: stageTraffic, run: lb.finishAdminRequests},
 		{name: "audit log", stage: stageLogs, run: lb.logging.Run, prepare: func(c *change) (commit, abort func(), err error) {
 			return lb.logging.prepareAudit(c.next.Admin.AuditLog)
 		}},

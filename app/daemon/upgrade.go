@@ -409,6 +409,7 @@ func (lb *loadBalancer) leaveTo(next successor, l *processLink) {
 		lb.admin.KeepSocket()
 	}
 	lb.server.StopAccepting() // before the operator gets the result, because this process has the old rules
+	lb.admin.StopAccepting()
 	noteReplaced(lb.stateLock)
 	lb.next = l
 	lb.replace()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -443,6 +444,41 @@ func TestLongRequest(t *testing.T) {
 	if a, err := c.Await("GET", harness.ClientTimeout); err != nil || a.Status != 200 {
 		t.Errorf("the new process does not serve clients: %v, %q", err, a.Head)
 	}
+}
+
+// TestLongAdminRequest: it outlasts an upgrade like that of a client. A profile takes its time even on a fast machine.
+func TestLongAdminRequest(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	j := harness.Start(t, fmt.Sprintf(`loadbalancer:
+  listeners: [{address: %q}]
+  admin: {address: %q, pprof: true}
+services: {s: {hosts: [a.test], respond: 200}}`, harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))))
+	get := func(path string) (string, error) {
+		res, err := j.Operator().Get("http://jetway/debug/pprof/" + path)
+		if err != nil {
+			return "", err
+		}
+		defer res.Body.Close()
+		body, err := io.ReadAll(res.Body)
+		if res.StatusCode != http.StatusOK {
+			err = fmt.Errorf("%s: %s", res.Status, body)
+		}
+		return string(body), err
+	}
+	ended := make(chan error, 1)
+	go func() { _, err := get("profile?seconds=5"); ended <- err }()
+	harness.Eventually(t, "the request runs", func() bool {
+		stacks, _ := get("goroutine?debug=1")
+		return strings.Contains(stacks, "pprof.Profile+") || len(ended) > 0
+	})
+	if out, err := j.Upgrade(t); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+	harness.Eventually(t, "the old process has finished", func() bool { return strings.Contains(j.Log(), "no clients any more") })
 }
 
 // command runs a command of operators.
