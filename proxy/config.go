@@ -162,7 +162,7 @@ type Timeouts struct {
 	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response; 0s: it cuts them off at once, also in an upgrade.
 	// A stop closes idle connections at once, so take Jetway out of a load balancer in front first; a new one has about a second to begin its request. In an upgrade they stay for this time (not at `admin.address`), and a request
 	// that begins on one gets it again. A request that is cut off gets no response, so a client such as curl can repeat it; Jetway then logs an error, also for a WebSocket. Let a supervisor wait longer than this; supervisord's default is 10 s.
-	// Changes through the admin API get this time too, and in an upgrade also its other requests, except streams of events
+	// Changes through the admin API get this time too, and in an upgrade also its other requests, except streams of events. A change that has not taken effect when the new process takes over gets 503
 	Drain time.Duration `key:"drain" default:"30s"`
 }
 

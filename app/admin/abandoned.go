@@ -11,10 +11,10 @@ import (
 func (s *Server) unlessAbandoned(handle http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !changesNothing(r) {
-			r = r.WithContext(s.standstill.ForRequest(r.Context()))
+			r = r.WithContext(loop.UntilReplaced(s.standstill.ForRequest(r.Context()), s.replaced))
 		}
 		if err := loop.CheckAbandoned(r.Context()); err != nil {
-			respondRefusal(w, order.Busy(err.Error()+";"))
+			respondRefusal(w, order.NotBegun(err))
 			return
 		}
 		handle(w, r)

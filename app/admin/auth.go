@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"jetway/app/order"
+	"jetway/internal/loop"
 	"jetway/internal/pemfile"
 	"jetway/internal/subject"
 	"jetway/internal/text"
@@ -193,6 +194,9 @@ func (b provenBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if !b.s.stillCounts(b.r) {
 		return 0, errProofEnded
+	}
+	if b.s.replaced.Err() != nil && !changesNothing(b.r) {
+		return 0, order.NotBegun(loop.ErrReplaced)
 	}
 	if b.s.mayBeOutdated(b.r) {
 		return 0, stoppingError()

@@ -82,8 +82,18 @@ func (s *Server) accept(ctx context.Context) error {
 	}
 }
 
-// StopAccepting leaves new connections to the process that replaces this one. Running requests go on.
+// StopAccepting leaves new connections to the process that replaces this one. Running requests go on, but begin no change any more.
 func (s *Server) StopAccepting() { s.replace() }
+
+// awaitLastRequest returns when the last request after StopAccepting has begun. All later ones meet the tokens of the new process.
+func (s *Server) awaitLastRequest(ctx context.Context) {
+	if s.replaced.Err() != nil {
+		select {
+		case <-s.stopping:
+		case <-ctx.Done():
+		}
+	}
+}
 
 // AwaitRequests returns when no change is running, or when ctx ends. After StopAccepting, it also waits for requests that only read.
 func (s *Server) AwaitRequests(ctx context.Context) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -72,6 +73,48 @@ func TestUpgradeLetsRequestsFinish(t *testing.T) {
 		if text := <-response; !strings.HasPrefix(text, "HTTP/1.1 200 ") {
 			t.Errorf("the response is %q", text)
 		}
+	})
+}
+
+// TestReplacedProcessBeginsNoChange: the new process would not learn of all, and has the present files.
+func TestReplacedProcessBeginsNoChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newFixture(t, Config{})
+		token := s.token(t, "ann", "all")
+		lateLevel, lateToken := heldBackAt(s.do, token, "/api/v1/log-level"), heldBackAt(s.do, token, "/api/v1/tokens")
+		s.StopAccepting()
+		for _, w := range []*httptest.ResponseRecorder{lateLevel(`{"level": "error"}`), lateToken(`{"name": "bob"}`), s.do(request("POST", "/api/v1/reload"))} {
+			if w.Code != 503 || !strings.Contains(w.Body.String(), "being upgraded; try again") {
+				t.Errorf("%d: %s", w.Code, w.Body)
+			}
+		}
+		if w := s.do(request("GET", "/api/v1/tokens")); w.Code != 200 || strings.Contains(w.Body.String(), "bob") {
+			t.Errorf("%d: %s", w.Code, w.Body)
+		}
+	})
+}
+
+// TestUpgradeRespondsAfterLastRequest: then the operator can remove a token, which only the new process learns.
+func TestUpgradeRespondsAfterLastRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newFixture(t, Config{})
+		s.deps.Upgrade = func(context.Context, UpgradeRequest) (UpgradeResult, error) {
+			s.StopAccepting()
+			return UpgradeResult{}, nil
+		}
+		client, server := net.Pipe()
+		s.listener = &oneConn{conn: server, closed: make(chan struct{})}
+		go s.Run(t.Context())
+		synctest.Wait()
+		r := request("POST", "/api/v1/upgrade")
+		r.Body = io.NopCloser(strings.NewReader("{}"))
+		if w := s.do(r); w.Code != 200 || !s.hasStopped() {
+			t.Errorf("%d: %s", w.Code, w.Body)
+		}
+		if response, _ := io.ReadAll(client); len(response) > 0 {
+			t.Errorf("the silent connection gets %q", response)
+		}
+		s.AwaitRequests(t.Context())
 	})
 }
 

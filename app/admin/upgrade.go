@@ -35,6 +35,7 @@ func (s *Server) upgrade(w http.ResponseWriter, r *http.Request) {
 		respondError(w, http.StatusConflict, err.Error())
 		return
 	}
+	s.awaitLastRequest(r.Context())
 	result.SchemaVersion = SchemaVersion
 	respondJSON(w, http.StatusOK, result)
 }

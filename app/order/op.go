@@ -197,6 +197,17 @@ func Busy(why string) error {
 	return &Refusal{http.StatusServiceUnavailable, problem.Busy.Mark(errors.New(why + " try again in a moment"))}
 }
 
+// NotBegun returns the refusal for an error of loop.CheckAbandoned; nil: it is another error.
+func NotBegun(err error) error {
+	switch {
+	case errors.Is(err, loop.ErrAbandoned):
+		return Busy(loop.ErrAbandoned.Error() + ";")
+	case errors.Is(err, loop.ErrReplaced):
+		return Busy("Jetway is being upgraded;")
+	}
+	return nil
+}
+
 // startPatience is how long an order waits for the start of its process.
 const startPatience = 10 * time.Second
 
@@ -226,8 +237,10 @@ func (op *Op) Run(c *Call) (Response, error) {
 		return nil, Busy(store.ErrHeld.Error())
 	} else if errors.Is(err, store.ErrBehind) {
 		return nil, Busy(store.ErrBehind.Error())
-	} else if errors.Is(err, loop.ErrAbandoned) {
-		return nil, Busy(loop.ErrAbandoned.Error() + ";")
+	} else if refusal := NotBegun(err); refusal != nil {
+		return nil, refusal
+	} else if err != nil && op.Method != http.MethodGet && !c.dryRun && StatusOf(err) == http.StatusConflict && c.Store.HasHandedOver() {
+		return nil, errUpgradeBetween // the obstacle can be this process, and what it has taken back can be lost with it
 	} else if err != nil {
 		if hint != "" {
 			err = fmt.Errorf("%w%s", err, hint)

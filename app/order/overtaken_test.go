@@ -111,6 +111,36 @@ func TestAbandonedChangesEnd(t *testing.T) {
 	}
 }
 
+// TestReplacedProcessBeginsNoChange: it would decide by outdated files, also after a wait that has begun before the upgrade.
+func TestReplacedProcessBeginsNoChange(t *testing.T) {
+	for route, params := range map[string]string{"POST /tenants/{tenant}/state": "state=suspended", "PATCH /tenants/{tenant}": "active=false", "DELETE /tenants/{tenant}": "",
+		"POST /tenants/{tenant}/pause": "", "POST /tenants/{tenant}/resume": "", "POST /blocks": "address=192.0.2.1", "POST /tokens": "name=ann"} {
+		synctest.Test(t, func(t *testing.T) {
+			w, c, _ := cutOffPair(t)
+			w.Heal()
+			time.Sleep(10 * time.Second)
+			mustRun(t, c, "POST /tenants/{tenant}/pause", "tenant=acme")
+			replaced, replace := context.WithCancel(c)
+			replace()
+			if _, err := runRoute(&Call{Context: loop.UntilReplaced(c, replaced), Env: c.Env}, route, "tenant=acme "+params); problem.CodeOf(err) != problem.Busy {
+				t.Errorf("%s: %v", route, err)
+			}
+		})
+	}
+}
+
+// TestNoIDAloneInUpgrade: both processes would give out the same one.
+func TestNoIDAloneInUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c, _ := cutOffPair(t)
+		c.Add(tenantIDs())
+		c.State = func() State { return Upgrading }
+		if _, err := runRoute(c, "POST /tenants/{tenant}/id", "tenant=bolt id=5"); problem.CodeOf(err) != problem.Busy {
+			t.Error(err)
+		}
+	})
+}
+
 func TestClientMayCloseItsHalf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, c, _ := cutOffPair(t)

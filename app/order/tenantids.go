@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"jetway/internal/loop"
 	"jetway/internal/store"
 	"jetway/tenant"
 )
@@ -103,6 +104,10 @@ func giveID(c *Call, in *struct {
 		c.Note(silence.Error())
 	}
 	t.Update(false, func() (_ []store.Record, _ error) { // if it is not saved, the file still has the ID
+		if c.State() == Upgrading { // both processes have the same digit
+			err = loop.ErrReplaced
+			return nil, err
+		}
 		if err = nil; in.ID == 0 {
 			if id, err = c.idAlone(in.Above); err != nil {
 				err = fmt.Errorf("%w; %w", err, silence)

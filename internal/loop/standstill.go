@@ -44,10 +44,23 @@ func (s *Standstill) ForRequest(ctx context.Context) context.Context {
 // ErrAbandoned says that nothing has changed, because nobody waits for it any more.
 var ErrAbandoned = errors.New("the client has closed its connection before the change could begin")
 
+type replacedKey struct{}
+
+// UntilReplaced returns a context for which CheckAbandoned returns ErrReplaced as soon as replaced has ended.
+func UntilReplaced(ctx, replaced context.Context) context.Context {
+	return context.WithValue(ctx, replacedKey{}, replaced)
+}
+
+// ErrReplaced says that nothing has changed, because only the new process of an upgrade has the present files.
+var ErrReplaced = errors.New("this process has been replaced")
+
 // CheckAbandoned refuses a change whose client has left while this process stood still. It would count as the newest order, and so
 // undo what was ordered at a peer meanwhile. Call it after the last wait before a change. At other times it refuses nothing, because a
-// client may close its half of the connection after the request.
+// client may close its half of the connection after the request. But see UntilReplaced.
 func CheckAbandoned(ctx context.Context) error {
+	if replaced, has := ctx.Value(replacedKey{}).(context.Context); has && replaced.Err() != nil {
+		return ErrReplaced
+	}
 	r, has := ctx.Value(request{}).(request)
 	if !has {
 		return nil
