@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"net/http/httptest"
 	"slices"
 	"testing"
@@ -47,4 +48,14 @@ func TestHostLoginCountsAtPeers(t *testing.T) {
 		time.Sleep(loginAge)
 		f(b, first, 401)
 	})
+}
+
+// TestLogoutThatNobodySavesFails: the process that has replaced this one has ended, so the login counts again after a restart.
+func TestLogoutThatNobodySavesFails(t *testing.T) {
+	s := newFixture(t, Config{})
+	login := s.onHost(bearing(s.token(t, "ann", "read"), stranger("POST", loginPath)))
+	s.deps.Orders.Store = store.New(store.Options{MaySave: func() error { return errors.New("it is being upgraded") }})
+	if w := s.onHost(with(login, "POST", logoutPath)); w.Code != 503 || w.Header().Get("Set-Cookie") != "" {
+		t.Errorf("%d, %v: %s", w.Code, w.Header(), w.Body)
+	}
 }

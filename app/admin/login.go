@@ -244,7 +244,10 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
 	if c, err := r.Cookie(loginCookieName(r)); err == nil && isOnHost(r) {
-		s.deps.Orders.LogOut(r.Context(), c.Value)
+		if err := s.deps.Orders.LogOut(r.Context(), c.Value); err != nil {
+			respondRefusal(w, err) // the browser keeps its cookie, with which it can try again
+			return
+		}
 	} else if err == nil {
 		s.browserLogins.remove(c.Value)
 	}

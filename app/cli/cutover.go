@@ -22,6 +22,7 @@ import (
 
 	"jetway/app/admin"
 	"jetway/app/order"
+	"jetway/internal/problem"
 )
 
 // cutover pauses a tenant, runs a command, and moves the tenant. Only this process decides whether it moves, and it
@@ -62,6 +63,8 @@ func (o *cutover) run(command []string, dryRun bool) error {
 	o.cl.progress.end()
 	var v order.OrderResult
 	switch {
+	case err == nil && !dryRun && status == http.StatusServiceUnavailable && decodeError(status, body).Code != problem.Busy:
+		err = o.cl.responseError(status, body) // the process has ended meanwhile, and may have left its pause
 	case err == nil && status != http.StatusOK:
 		return o.cl.responseError(status, body)
 	case err != nil && (dryRun || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)):

@@ -77,12 +77,16 @@ func (e *Env) FindLogin(secret string) (token [sha256.Size]byte, end time.Time, 
 	return maskToken([]byte(masked), secret), loginEnd(r), true
 }
 
-// LogOut ends a login at all load balancers.
-func (e *Env) LogOut(ctx context.Context, secret string) {
+// LogOut ends a login at all load balancers. After an error, it can count again after a restart.
+func (e *Env) LogOut(ctx context.Context, secret string) error {
 	key, _, _ := strings.Cut(secret, ".")
 	t := e.Table(loginKind)
 	r := t.Get(key)
 	if _, _, ok := e.FindLogin(secret); ok && t.Follow(key, r, store.Record{Version: store.Version{Step: lastStep}, Ended: true}) {
 		t.Confirm(ctx, key)
 	}
+	if !e.Store.PassOn(ctx, &store.Round{}) {
+		return errUpgradeBetween
+	}
+	return nil
 }

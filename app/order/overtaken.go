@@ -33,7 +33,7 @@ func (op *Op) isDryRun(c *Call) bool {
 	})
 }
 
-var errUpgradeBetween = &Refusal{http.StatusServiceUnavailable, errors.New("an upgrade has come between, so the change may or may not last; repeat it")}
+var errUpgradeBetween = &Refusal{http.StatusServiceUnavailable, errors.New(`an upgrade has come between, so the change may or may not last; see "jetway orders", and repeat it`)}
 
 // checkNotOvertaken is for a change that has succeeded. before has its targets at its beginning.
 func (op *Op) checkNotOvertaken(c *Call, before []string) error {
