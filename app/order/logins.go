@@ -86,7 +86,7 @@ func (e *Env) LogOut(ctx context.Context, secret string) error {
 		t.Confirm(ctx, key)
 	}
 	if !e.Store.PassOn(ctx, &store.Round{}) {
-		return errUpgradeBetween
+		return upgradeBetweenError()
 	}
 	return nil
 }

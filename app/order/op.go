@@ -240,7 +240,7 @@ func (op *Op) Run(c *Call) (Response, error) {
 	} else if refusal := NotBegun(err); refusal != nil {
 		return nil, refusal
 	} else if err != nil && op.Method != http.MethodGet && !c.dryRun && StatusOf(err) == http.StatusConflict && c.Store.HasHandedOver() {
-		return nil, errUpgradeBetween // the obstacle can be this process, and what it has taken back can be lost with it
+		return nil, upgradeBetweenError() // the obstacle can be this process, and what it has taken back can be lost with it
 	} else if err != nil {
 		if hint != "" {
 			err = fmt.Errorf("%w%s", err, hint)

@@ -33,7 +33,9 @@ func (op *Op) isDryRun(c *Call) bool {
 	})
 }
 
-var errUpgradeBetween = &Refusal{http.StatusServiceUnavailable, errors.New(`an upgrade has come between, so the change may or may not last; see "jetway orders", and repeat it`)}
+func upgradeBetweenError() error {
+	return &Refusal{http.StatusServiceUnavailable, errors.New(`an upgrade has come between, so the change may or may not last; see "jetway orders", and repeat it`)}
+}
 
 // checkNotOvertaken is for a change that has succeeded. before has its targets at its beginning.
 func (op *Op) checkNotOvertaken(c *Call, before []string) error {
@@ -41,7 +43,7 @@ func (op *Op) checkNotOvertaken(c *Call, before []string) error {
 		return nil
 	}
 	if !c.Store.PassOn(c, &c.round) {
-		return errUpgradeBetween
+		return upgradeBetweenError()
 	}
 	isLacking := len(c.round.Silent) > 0
 	if isLacking && c.State() == Stopping || (isLacking || len(c.round.Answers) == 0) && c.Store.IsLeaving() {
