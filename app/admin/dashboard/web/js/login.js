@@ -40,7 +40,7 @@ export function loginForm(changed) {
     changed();
   });
   $('logout').addEventListener('click', async () => {
-    await logout();
+    fill($('logout-result'), !await logout() && [mark('bad'), 'You are still logged in. Try again.']);
     changed();
   });
 }
@@ -52,6 +52,7 @@ export function showLogin({who, health}) {
   $('login-or').hidden = !tokens || !!onlyTokens;
   $('login-back').hidden = !open;
   $('account').hidden = !end;
+  if (!end) fill($('logout-result'));
   $('to-login').hidden = $('login-hint').hidden = !!operator || !open;
   document.body.classList.toggle('closed', !operator && !open);
   fill($('operator'), operator?.replace(/ \(uid \d+\)/, ''));

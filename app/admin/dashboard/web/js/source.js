@@ -133,7 +133,8 @@ export async function login(secret) {
   return response.status;
 }
 
-export const logout = () => fetch('api/v1/logout', {method: 'POST'});
+// logout returns whether the login has ended.
+export const logout = () => fetch('api/v1/logout', {method: 'POST'}).then(response => response.ok, () => false);
 
 // memberDetails requests everything about one member.
 export const memberDetails = async key => (await request('members/' + encodeURIComponent(key))).members[0];
