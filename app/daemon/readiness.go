@@ -28,30 +28,6 @@ func (lb *loadBalancer) serve(ctx context.Context) error {
 	return err
 }
 
-// runAdmin serves the admin API as soon as this process is in charge.
-func (lb *loadBalancer) runAdmin(ctx context.Context) error {
-	select {
-	case <-lb.inCharge:
-		return lb.admin.Run(ctx)
-	case <-ctx.Done():
-		return nil
-	}
-}
-
-// finishAdminRequests gives them as much time as those of clients, in a stop or an upgrade. The components that they need still
-// run meanwhile. An order alone takes seconds if a peer is silent.
-func (lb *loadBalancer) finishAdminRequests(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
-	case <-lb.replaced.Done():
-	}
-	draining, cancel := context.WithTimeout(context.WithoutCancel(ctx), lb.reloader.current.Load().Proxy.Timeouts.Drain)
-	defer cancel()
-	lb.admin.AwaitRequests(draining)
-	<-ctx.Done()
-	return nil
-}
-
 // isCopyingSessions reports whether a connected peer is about to send newer sessions than those of the file. Until then, a request
 // would miss its session, or renew an outdated one and so move it back to its former member at all peers.
 func (lb *loadBalancer) isCopyingSessions() bool {
