@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -45,6 +46,47 @@ func TestDrainOnStop(t *testing.T) {
 		t.Errorf("Connection is %q, want close", v)
 	}
 	awaitExit(t, j.Process, 0)
+}
+
+// TestStopDuringChange: a stop waits for a request that changes something. Its order had not begun, so it is refused.
+func TestStopDuringChange(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	s := newSite(t)
+	m, _ := slowMember(t)
+	j := harness.Start(t, withSlow(oneMember(s, m, "a.example.com"), m.Port))
+	c, err := net.Dial("unix", j.Socket())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	responses := bufio.NewReader(c)
+	expect := func(status int) {
+		t.Helper()
+		if res, err := http.ReadResponse(responses, nil); err != nil || res.StatusCode != status {
+			t.Fatalf("want %d: %v, %+v", status, err, res)
+		}
+	}
+	const body = `{"message": "Back at noon."}`
+	fmt.Fprintf(c, "POST /api/v1/services/slow/maintenance/on HTTP/1.1\r\nHost: jetway\r\nContent-Type: application/json\r\n"+
+		"Content-Length: %d\r\nExpect: 100-continue\r\n\r\n", len(body))
+	expect(http.StatusContinue) // the handler reads
+
+	j.Signal(syscall.SIGTERM)
+	awaitRefused(t, s)
+	for range 20 { // without the change, the admin API would end right after the listeners
+		if status, _ := j.Get("/ready"); status != http.StatusServiceUnavailable {
+			t.Fatalf("/ready: %d", status)
+		}
+	}
+	io.WriteString(c, body)
+	expect(http.StatusServiceUnavailable)
+	awaitExit(t, j.Process, 0)
+
+	j.StartAgain(t)
+	if status, orders := j.Get("/api/v1/orders"); status != http.StatusOK || strings.Contains(orders, "maintenance") {
+		t.Errorf("orders after a refusal: %d %s", status, orders)
+	}
 }
 
 // TestStopDuringResponse: the headers of a response have left before SIGTERM, so
