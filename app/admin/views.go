@@ -24,7 +24,7 @@ type Build struct {
 // Reload is the result of the latest attempt to load the configuration,
 // including the one at the start.
 type Reload struct {
-	Time   time.Time `json:"time"`
+	Time   time.Time `json:"time"` // when it began, so it has read all that was written before
 	OK     bool      `json:"ok"`
 	Error  string    `json:"error,omitempty"`
 	Losses string    `json:"-"` // what it has taken from stored tenants

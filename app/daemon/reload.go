@@ -206,7 +206,7 @@ func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
 	for _, follow := range r.followUsers { // also after a success, which keeps the filters of a file that is as at first again
 		follow()
 	}
-	result := &admin.Reload{Time: time.Now(), OK: err == nil, Losses: strings.Join(losses, "; ")}
+	result := &admin.Reload{Time: began, OK: err == nil, Losses: strings.Join(losses, "; ")}
 	if _, ok := errors.AsType[largeChange](err); ok {
 		result = &admin.Reload{Time: r.lastResult.Load().Time, OK: true, PendingChange: err.Error()}
 		r.log.Warn().Str("file", r.current.Load().File).Str("change", err.Error()).

@@ -473,3 +473,20 @@ func TestSwapDuringReload(t *testing.T) {
 		t.Errorf("%v after %d loads; %+v, %s", err, loads, r.server, r.table())
 	}
 }
+
+// TestReloadIsDatedByItsBeginning: commands take a later time as the proof that Jetway has read what they have written.
+func TestReloadIsDatedByItsBeginning(t *testing.T) {
+	f := newReloadFixture(t)
+	var written time.Time
+	f.components = append(f.components, component{prepare: func(*change) (commit, abort func(), err error) {
+		f.write("tenants.csv", "other.com,8\n")
+		written = time.Now()
+		return nil, nil, nil
+	}})
+	if err := f.reload("SIGHUP"); err != nil {
+		t.Fatal(err)
+	}
+	if at := f.lastResult.Load().Time; at.After(written) {
+		t.Errorf("the reload is dated %v after a change that it has not read", at.Sub(written))
+	}
+}
