@@ -173,6 +173,7 @@ type Server struct {
 	tcpSocket      net.Listener                      // nil: not bound
 	listener       net.Listener                      // tcpSocket with limits and TLS
 	keepsSocket    atomic.Bool                       // another process uses the admin socket
+	oldSocket      bool                              // the admin socket is that of the previous process
 	socket         atomic.Pointer[adminSocket]       // nil: there is none
 	auth           atomic.Pointer[auth]
 	standstill     loop.Standstill
@@ -316,6 +317,7 @@ func (s *Server) Listen() error {
 		return err
 	}
 	if err := s.listenTCP(); err != nil {
+		s.keepsSocket.Store(s.oldSocket) // that process continues
 		s.closeSocket()
 		return err
 	}

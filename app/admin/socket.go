@@ -81,8 +81,9 @@ func (s *Server) listenSocket() error {
 // openSocket lets the members of the group use a new socket.
 func (s *Server) openSocket(l net.Listener, path string, a *auth) error {
 	if err := a.setSocketMode(path); err != nil {
-		l.Close()
-		os.Remove(path)
+		if l.Close(); !s.oldSocket {
+			os.Remove(path)
+		}
 		return err
 	}
 	if err := CheckSocket(path, -1); err != nil && a.socketGroup >= 0 {
@@ -239,7 +240,8 @@ var errSocketInUse = errors.New("another process listens on it")
 
 // bindSocket returns the inherited socket for a path, or creates one.
 func (s *Server) bindSocket(path string) (net.Listener, error) {
-	if l := s.inherited(path); l != nil {
+	l := s.inherited(path)
+	if s.oldSocket = l != nil; s.oldSocket {
 		return l, nil
 	}
 	return bindSocket(path)

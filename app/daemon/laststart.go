@@ -48,6 +48,16 @@ func (r *reloader) save(stopping bool) {
 	}
 }
 
+// repairCopy is for a new process that has failed. It may have saved its own configuration, which a crash would then put into effect.
+func (r *reloader) repairCopy() {
+	r.saving.Lock()
+	if r.saved != nil && !r.saved.HasCopy() {
+		r.saved = nil
+	}
+	r.saving.Unlock()
+	r.save(false)
+}
+
 // saveAgainPause is the least time between two attempts to save a configuration.
 const saveAgainPause = 5 * time.Second
 

@@ -286,6 +286,7 @@ func (lb *loadBalancer) replaceBy(ctx context.Context) (next successor, link *pr
 		process.Kill() // an error means that it has ended
 		go process.Wait()
 		link.Close()
+		lb.reloader.repairCopy()
 	}
 	return next, link, err
 }

@@ -266,7 +266,25 @@ func TestFailedUpgrade(t *testing.T) {
 	f("a gossip port that is taken", "cannot use gossip.bind")
 	s.WriteFile(t, "loadbalancer.conf", strings.Replace(string(conf), "  timeouts:", "  state_dir: loadbalancer.conf/state\n  timeouts:", 1))
 	f("a state folder that cannot be made", "state_dir")
+	s.WriteFile(t, "loadbalancer.conf", strings.Replace(string(conf), s.Admin, harness.Loopback(harness.StartMember(t, "other", nil).Port), 1))
+	socket := s.Socket()
+	sameSocket := filepath.Join(filepath.Dir(socket), "link") // a new socket could get the inode of one that is gone
+	if err := os.Link(socket, sameSocket); err != nil {
+		t.Fatal(err)
+	}
+	f("an admin port that is taken", "cannot listen on admin address")
+	before, _ := os.Stat(sameSocket)
+	if after, err := os.Stat(socket); err != nil || !os.SameFile(before, after) {
+		t.Errorf("the new process has removed the admin socket: %v", err)
+	}
 	s.WriteFile(t, "loadbalancer.conf", string(conf))
+	saved := filepath.Join(s.Dir, "state", "lb1", "last.conf")
+	harness.Install(t, program, fmt.Appendf(nil, "#!/bin/sh\n[ $1 = version ] || echo its own >%q\n", saved))
+	f("a load balancer that saves its configuration and ends", "ended before it was ready")
+	if text, _ := os.ReadFile(saved); string(text) != string(conf) {
+		t.Errorf("a crash would put this into effect: %s", text)
+	}
+	harness.InstallBinary(t, program)
 	load.Reach(t, load.Done.Load()+2)
 
 	// The program works again. What operators have set stays.
