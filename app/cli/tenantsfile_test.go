@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -458,4 +459,44 @@ type writerFunc func(p []byte)
 func (f writerFunc) Write(p []byte) (int, error) {
 	f(p)
 	return len(p), nil
+}
+
+// TestEditWhileOutOfReach: a Jetway whose admin address has changed in the file still runs, and refuses all its files.
+func TestEditWhileOutOfReach(t *testing.T) {
+	t.Setenv("RUNTIME_DIRECTORY", t.TempDir())
+	conf := func() string {
+		return fmt.Sprintf(`loadbalancer: {state_dir: state, admin: {address: %q}, listeners: [{address: "127.0.0.1:0"}]}
+tenants: {identify: [{query: t}], directory: {file: tenants.csv}}
+services: {s: {hosts: [a.test], respond: 200}}
+`, harness.Loopback(harness.FreePort(t)))
+	}
+	file := writeConf(t, conf())
+	os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte("a,1\nb,2\nc,3\nd,4\ne,5\nf,6\n"), 0o600)
+	cfg, err := config.Load(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(os.MkdirAll(cfg.StateDir, 0o700), cfg.SaveCopy(), os.WriteFile(filepath.Join(cfg.StateDir, "last-start"), []byte(file+"\nruns\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	lock, err := os.Create(filepath.Join(cfg.StateDir, "lock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	run := func(wantCode int, want string, args ...string) {
+		t.Helper()
+		var said bytes.Buffer
+		if code := execute(append([]string{"tenants", "-c", file}, args...), io.Discard, &said); code != wantCode || strings.Count(said.String(), want) != 1 {
+			t.Errorf("%q: exit code %d, %s", args, code, &said)
+		}
+	}
+	syscall.Flock(int(lock.Fd()), syscall.LOCK_EX)
+	run(0, "does not respond", "remove", "a")
+	os.WriteFile(file, []byte(conf()), 0o600)
+	run(1, "cannot change loadbalancer.admin.address", "remove", "b")
+	run(1, "cannot change loadbalancer.admin.address", "add", "g")
+	lock.Close()
+	if isRunning, _ := daemon.CheckUnreached(file); isRunning {
+		t.Error("it runs without the lock")
+	}
 }

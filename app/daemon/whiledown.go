@@ -11,7 +11,7 @@ import (
 	"jetway/tenant"
 )
 
-// This file is for commands that change a tenants file while no Jetway runs.
+// This file is for commands that change a tenants file while no Jetway runs or responds.
 
 // isDown reports whether a Jetway has used a file, and none runs now.
 func isDown(file string) bool {
@@ -20,6 +20,24 @@ func isDown(file string) bool {
 	}
 	dir := config.StateDir(file)
 	return usesFile(dir, file) && !isLocked(dir)
+}
+
+// CheckUnreached is for a command that has reached no Jetway. It reports whether one runs all the same and is not stopping, as far as
+// the folder for state shows. keys are those whose change keeps it from loading any file, such as its admin address.
+func CheckUnreached(file string) (isRunning bool, keys []string) {
+	if config.CheckRegular(file) != nil {
+		return false, nil
+	}
+	dir := config.StateDir(file)
+	if !usesFile(dir, file) || !isLocked(dir) || isRecorded(dir, file, true) {
+		return false, nil
+	}
+	last, lastErr := config.LoadSaved(dir, file)
+	next, err := config.Load(file)
+	if lastErr != nil || err != nil {
+		return true, nil
+	}
+	return true, last.KeysNeedingRestart(next)
 }
 
 // AcceptTenantsFile is for a command that has changed the tenants file. If Jetway is down, and would have reloaded that file by
