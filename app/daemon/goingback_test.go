@@ -11,6 +11,7 @@ import (
 	"jetway/app/migrate"
 	"jetway/app/order"
 	"jetway/app/usage"
+	"jetway/internal/files"
 	"jetway/internal/store"
 	"jetway/tenant/orders"
 	"jetway/test/harness"
@@ -141,6 +142,32 @@ func TestQuotasWhileGoingBack(t *testing.T) {
 		goBack(t, k)
 		if err := k.oldFiles.AfterSave(map[string]bool{usage.SpentKind: true}); err != nil || migrate.IsRaised(dir) == isUpgrading {
 			t.Errorf("in an upgrade: %t, but the mark is raised: %t; %v", isUpgrading, migrate.IsRaised(dir), err)
+		}
+	}
+}
+
+// TestMarkThatWasPutAside: 0.3.0 does that if an order comes while it starts.
+func TestMarkThatWasPutAside(t *testing.T) {
+	for _, hasDamaged := range []bool{false, true} {
+		dir, _ := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys})
+		k := startAgain(t, dir)
+		goBack(t, k)
+		if err := k.oldFiles.RepairMark(); err != nil || migrate.IsRaised(dir) {
+			t.Fatalf("it raises the mark without an order: %v", err)
+		}
+		k.Table(order.Drains).Take(store.Elsewhere, store.Record{Key: "a/w", Version: store.Version{Number: time.Now().UnixMilli()}})
+		if err := k.Store.Save(); err != nil {
+			t.Fatal(err)
+		}
+		if hasDamaged {
+			writeOldFile(t, dir, "orders.json.refused", "{")
+		}
+		files.KeepDamaged(filepath.Join(dir, "orders.json"))
+		if err := k.oldFiles.RepairMark(); err != nil || !migrate.IsRaised(dir) {
+			t.Errorf("the mark is lost: %v", err)
+		}
+		if said := k.oldFiles.Warnings(); (said != nil) != hasDamaged {
+			t.Errorf("with a damaged file: %v; warnings: %q", hasDamaged, said)
 		}
 	}
 }

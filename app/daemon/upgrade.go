@@ -287,6 +287,9 @@ func (lb *loadBalancer) replaceBy(ctx context.Context) (next successor, link *pr
 		go process.Wait()
 		link.Close()
 		lb.reloader.repairCopy()
+		if failed := lb.orders.oldFiles.RepairMark(); failed != nil {
+			err = fmt.Errorf("%w; repeat the upgrade before you start an earlier release, which would not notice that it lacks the orders: %w", err, failed)
+		}
 	}
 	return next, link, err
 }

@@ -172,6 +172,21 @@ func (f *Folder) raiseLocked() error {
 	return nil
 }
 
+// RepairMark is for an earlier release that has failed to take over. If the mark was raised after its first look at the folder,
+// it has put the mark aside as a damaged file. Without one, it would start without the orders.
+func (f *Folder) RepairMark() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.isRaised || f.Dir == "" || IsRaised(f.Dir) {
+		return nil
+	}
+	path := filepath.Join(f.Dir, ordersFile)
+	if text, _ := files.ReadMax(path+".refused", 1<<10); string(text) == raisedMark { // this needs no room, and ends the warning
+		return os.Rename(path+".refused", path)
+	}
+	return files.ReplaceText(path, 0o600, time.Time{}, raisedMark)
+}
+
 // WasRaised reports whether an order has been saved since the start or the last Export.
 func (f *Folder) WasRaised() bool {
 	f.mu.Lock()
