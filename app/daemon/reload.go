@@ -52,7 +52,7 @@ type reloader struct {
 	applied       func() int64         // see order.Env.Applied
 	isAnybodyAway func() bool          // likewise
 	isUpgrading   func() bool          // see checkNoUpgrade
-	upgradesFile  atomic.Bool          // the last upgrade has begun with a changed file
+	upgradesFile  atomic.Bool          // the last upgrade has seen a changed file
 	awaitsOrders  func() bool          // see store.Store.Waiting
 	neededOrders  func() []neededOrder // of the configuration in use
 	paused        func() []*orders.Record
@@ -370,7 +370,8 @@ func (r *reloader) checkFilesForUpgrade() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old, last := r.current.Load(), r.lastResult.Load()
-	r.upgradesFile.Store(old.HasFileChanged())
+	// The new process can have read a change that is undone by now.
+	r.upgradesFile.CompareAndSwap(false, old.HasFileChanged())
 	if last.OK && last.PendingChange == "" && !r.files.Changed(old.AllFiles()) && !r.upgradesFile.Load() { // they are in use, and can be large
 		return old.CheckVariables(old)
 	}

@@ -241,10 +241,8 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 	case <-ctx.Done():
 		return r, errors.New("the previous upgrade has not ended yet; try again later")
 	}
-	if err := lb.reloader.checkFilesForUpgrade(); err != nil {
-		return r, err
-	}
-	if err := checkCertificatesForUpgrade(lb.reloader.current.Load(), lb.server.CertificateFiles(), time.Now()); err != nil {
+	lb.reloader.upgradesFile.Store(false)
+	if err := lb.checkFilesOfSuccessor(); err != nil {
 		return r, err
 	}
 	if err := lb.program.try(ctx); err != nil {
@@ -274,6 +272,14 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 		Msg("upgrade: the new process serves clients; this one finishes its requests")
 	lb.leaveTo(next, link)
 	return r, nil
+}
+
+// checkFilesOfSuccessor returns why a new process, which takes any valid files, must not use them as they are now.
+func (lb *loadBalancer) checkFilesOfSuccessor() error {
+	if err := lb.reloader.checkFilesForUpgrade(); err != nil {
+		return err
+	}
+	return checkCertificatesForUpgrade(lb.reloader.current.Load(), lb.server.CertificateFiles(), time.Now())
 }
 
 // replaceBy starts the new process, and returns when that serves clients.
@@ -378,7 +384,11 @@ func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink) (next su
 		return next, errors.New(next.Error)
 	case !next.KnowsOrders && lb.hasTenantOrders():
 		return next, errors.New("that version would ignore the pauses, states and cutovers of tenants; end them first, see jetway tenants orders")
-	case lb.draining.Load():
+	}
+	if err := lb.checkFilesOfSuccessor(); err != nil { // they can have changed before it read them
+		return next, err
+	}
+	if lb.draining.Load() {
 		return next, errors.New("this load balancer is stopping")
 	}
 	l.SetDeadline(time.Now().Add(serveTimeout))

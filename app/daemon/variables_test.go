@@ -97,7 +97,9 @@ func TestUpgradeNoticesChangedVariables(t *testing.T) {
 	if err := r.reload("SIGHUP"); err != nil {
 		t.Fatal(err)
 	}
-	for text, want := range map[string]bool{"TEST_HOST=a.example.com\nUNUSED=1\n": false, "TEST_HOST=b.example.com\n": true} {
+	// The last one comes too late for a new process that has read the second.
+	for i, text := range []string{"TEST_HOST=a.example.com\nUNUSED=1\n", "TEST_HOST=b.example.com\n", "TEST_HOST=a.example.com\n"} {
+		want := i > 0
 		r.write("environment", text)
 		if err := r.checkFilesForUpgrade(); err != nil || r.upgradesFile.Load() != want {
 			t.Errorf("%q: %v; want it to count as a change: %t", text, err, want)

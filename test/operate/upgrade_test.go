@@ -350,6 +350,27 @@ func TestReloadDuringUpgrade(t *testing.T) {
 	}
 }
 
+// TestCutFileDuringUpgrade: a tenants file that would wait for an operator does so even if it comes while the new process starts.
+func TestCutFileDuringUpgrade(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	program, addr := filepath.Join(t.TempDir(), "jetway"), harness.Loopback(harness.FreePort(t))
+	if err := os.Symlink(harness.Binary(t), program); err != nil {
+		t.Fatal(err)
+	}
+	j := harness.Start(t, fmt.Sprintf(`loadbalancer:
+  listeners: [{address: %q}]
+  admin: {address: %q}
+tenants: {identify: [{query: t}], directory: {file: tenants.csv}}
+services: {s: {hosts: [a.test], respond: 200}}`, addr, harness.Loopback(harness.FreePort(t))),
+		harness.WithProgram(program), harness.WithFile("tenants.csv", "name,id,active\na,1,true\nb,2,false\n"))
+	harness.Install(t, program, fmt.Appendf(nil, "#!/bin/sh\n[ $1 = version ] || printf 'name,id\\na,1\\nb,2\\n' >%q\nexec %q \"$@\"\n",
+		filepath.Join(j.Dir, "tenants.csv"), harness.Binary(t)))
+	if out, err := j.Upgrade(t); err == nil || !strings.Contains(out, "apply this change alone") {
+		t.Errorf("%v: %s", err, out)
+	}
+}
+
 // TestCrash: if the newest process crashes, all older ones end at once, also if they have
 // clients. The service manager waits for them before it starts Jetway again.
 func TestCrash(t *testing.T) {
