@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -362,35 +361,6 @@ func (r *reloader) dryRun() (changes string, err error) {
 	}
 	losses, err := r.tenants.allLosses(c)
 	return strings.Join(losses, "; "), err
-}
-
-// checkFilesForUpgrade refuses the losses that a reload refuses, that of a plan's guard, and a tenants file that waits for an operator.
-// The new process takes any valid files, and a package starts it without an operator.
-func (r *reloader) checkFilesForUpgrade() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	old, last := r.current.Load(), r.lastResult.Load()
-	// The new process can have read a change that is undone by now.
-	r.upgradesFile.CompareAndSwap(false, old.HasFileChanged())
-	if last.OK && last.PendingChange == "" && !r.files.Changed(old.AllFiles()) && !r.upgradesFile.Load() { // they are in use, and can be large
-		return old.CheckVariables(old)
-	}
-	next, err := loadNext(old)
-	if files.IsShortage(err) || err != nil && next != nil { // the new process has descriptors of its own, and would take defaults
-		return err
-	}
-	if err != nil { // the new program may understand it
-		return nil
-	}
-	return r.tenants.tryChange(old, next, func(c *change) error {
-		if err := r.tenants.checkLosses(c); err != nil {
-			return err
-		}
-		if err := cmp.Or(r.tenants.checkPlanGuards(c), r.tenants.checkWaitingFile(c)); err != nil {
-			return fmt.Errorf("%w; if you want that, apply this change alone with jetway reload", err)
-		}
-		return nil
-	})
 }
 
 // needsNewProcess reports whether the file is valid, and changes keys that a reload cannot change.

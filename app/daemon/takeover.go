@@ -310,6 +310,10 @@ func (lb *loadBalancer) takeOver(ctx context.Context) error {
 			return errors.New("the process that this one replaces has ended before it could hand over")
 		}
 	}
+	if err := lb.reloader.checkFilesOfStart(); err != nil {
+		p.fail(err)
+		return err
+	}
 	err := p.out.Encode(successor{Protocol: upgradeProtocol, Version: admin.ThisBuild().Version, PID: os.Getpid(), GossipNode: lb.gossipNode(), AdminSocket: lb.admin.SocketPath(), KnowsOrders: true, HasStore: true})
 	if err == nil {
 		err = p.expect(msgTakeOver)

@@ -252,10 +252,16 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 	lb.usage.SaveQuotas()
 	lb.reloader.save(false) // later, it could replace the copy of the new process
 	next, link, err := lb.replaceBy(ctx)
+	if errors.Is(err, errOrderGiven) { // it was the first one; only an earlier release minds more of them
+		next, link, err = lb.replaceBy(ctx)
+	}
 	if migrate.IsRefusal(err) { // it is the release before the store
 		lb.log.Info().Msg("upgrade: writing the orders for the earlier release")
 		if err = lb.orders.oldFiles.Export(); err == nil {
 			next, link, err = lb.replaceBy(ctx)
+		}
+		if migrate.IsRefusal(err) {
+			err = errOrderGiven
 		}
 	}
 	if err != nil {
@@ -274,16 +280,13 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 	return r, nil
 }
 
-// checkFilesOfSuccessor returns why a new process, which takes any valid files, must not use them as they are now.
-func (lb *loadBalancer) checkFilesOfSuccessor() error {
-	if err := lb.reloader.checkFilesForUpgrade(); err != nil {
-		return err
-	}
-	return checkCertificatesForUpgrade(lb.reloader.current.Load(), lb.server.CertificateFiles(), time.Now())
-}
+var errOrderGiven = errors.New("an order was given while the earlier release started; try again")
 
 // replaceBy starts the new process, and returns when that serves clients.
 func (lb *loadBalancer) replaceBy(ctx context.Context) (next successor, link *processLink, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	lb.orders.oldFiles.OnRaise(func() { cancel(errOrderGiven) })
 	process, link, err := lb.startSuccessor()
 	if err != nil {
 		return next, nil, fmt.Errorf("cannot start %s: %w", lb.program.path, err)
@@ -396,7 +399,7 @@ func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink) (next su
 	lb.orders.Store.Save() // it only waits for one that is under way
 	if !next.HasStore && lb.orders.oldFiles.WasRaised() {
 		lb.ownsState.Store(true)
-		return next, errors.New("an order was given while the earlier release started; try again")
+		return next, errOrderGiven
 	}
 	if err = l.out.Encode(msgTakeOver); err == nil {
 		err = l.expect(msgServing)

@@ -66,6 +66,7 @@ type Folder struct {
 
 	mu       sync.Mutex // guards all below
 	isRaised bool
+	onRaise  func()   // nil: none
 	damaged  []string // files
 	withKeys []string // paths of certificates that the store has, or is about to save
 }
@@ -162,7 +163,9 @@ func (f *Folder) raiseLocked() error {
 	if err := files.ReplaceText(path, 0o600, time.Time{}, raisedMark); err != nil {
 		return err
 	}
-	f.isRaised = true
+	if f.isRaised = true; f.onRaise != nil {
+		f.onRaise()
+	}
 	f.unread.Store(nil)
 	os.Remove(filepath.Join(f.Dir, exportedFile))
 	for _, file := range oldFiles()[1:] {
@@ -170,6 +173,14 @@ func (f *Folder) raiseLocked() error {
 	}
 	os.RemoveAll(filepath.Join(f.Dir, usage.Folder, usage.PeersFolder))
 	return nil
+}
+
+// OnRaise sets the function that ends a process which is starting with this folder, and so may be an earlier release that has
+// seen the low mark. It must not wait.
+func (f *Folder) OnRaise(end func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.onRaise = end
 }
 
 // RepairMark is for an earlier release that has failed to take over. If the mark was raised after its first look at the folder,
