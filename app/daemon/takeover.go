@@ -310,7 +310,7 @@ func (lb *loadBalancer) takeOver(ctx context.Context) error {
 			return errors.New("the process that this one replaces has ended before it could hand over")
 		}
 	}
-	if err := lb.reloader.checkFilesOfStart(); err != nil {
+	if err := lb.reloader.catchUpBeforeTakeover(); err != nil {
 		p.fail(err)
 		return err
 	}

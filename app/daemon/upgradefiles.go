@@ -7,12 +7,11 @@ import (
 	"time"
 
 	"jetway/app/config"
-	"jetway/app/config/diff"
 	"jetway/internal/files"
 )
 
 // This file keeps an upgrade from applying files that a reload would refuse or hold back. The old process checks them before the new
-// one starts, and again when that is ready. The new one checks what it has read, if the files have changed since.
+// one starts, and again when that is ready. Just before that, the new one catches up with them.
 
 // checkFilesOfSuccessor returns why a new process, which takes any valid files, must not use them as they are now.
 func (lb *loadBalancer) checkFilesOfSuccessor() error {
@@ -51,33 +50,15 @@ func (r *reloader) checkFilesForUpgrade() error {
 	})
 }
 
-// checkFilesOfStart is for a process that is about to take over. The other one can no longer see what it has read.
-func (r *reloader) checkFilesOfStart() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	cfg, read := r.current.Load(), r.tenants.current()
-	if config.CheckRegular(cfg.File) == nil && cfg.HasFileChanged() { // 0.3.0 may even have confirmed that
+// catchUpBeforeTakeover loads the files that have changed since this process read them. They may have been unfinished, and 0.3.0
+// confirms reloads even while it is upgraded. After the takeover, a change that is held back would be undone.
+func (r *reloader) catchUpBeforeTakeover() error {
+	if cfg := r.current.Load(); config.CheckRegular(cfg.File) == nil && cfg.HasFileChanged() {
 		return errors.New("the configuration has changed while the new process started; try again")
 	}
-	if read.list == nil || cfg.StateDir == "" || !r.files.Changed([]string{read.cfg.TenantsFile}) {
-		return nil
-	}
-	list, _ := cfg.SavedTenants(cfg.StateDir)
-	if list == nil {
-		return nil
-	}
-	if err := checkLossesOfFile(cfg, directoryOfFile(cfg, list), directoryOfFile(cfg, read.list)); err != nil {
-		return fmt.Errorf("try again; the new process has read another tenants file than the one that is there now: %w", err)
+	if err := r.catchUp(); err != nil {
+		last := r.lastResult.Load()
+		return fmt.Errorf("files have changed while the new process started; try again: %s", cmp.Or(last.Error, last.PendingChange, err.Error()))
 	}
 	return nil
-}
-
-func checkLossesOfFile(cfg *config.Config, before, after *tenantDirectory) error {
-	if err := checkShrink(before, after); err != nil || cfg.ApplyLargeChanges {
-		return err
-	}
-	if name, _ := before.list.UnguardedTenant(after.list, diff.Guards(cfg), cfg.Tenants.Plans); name != "" {
-		return fmt.Errorf("the plan of %s is unknown, so %w", name, errOpensTenants)
-	}
-	return checkLargeChange(cfg, cfg, before, after)
 }

@@ -1,54 +1,42 @@
 package daemon
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
-
-	"jetway/app/config"
+	"time"
 )
 
-// TestFilesThatChangeAfterTheStart: a new process takes over only with a tenants file that the old one would have loaded.
-func TestFilesThatChangeAfterTheStart(t *testing.T) {
-	const whole = "name,id,active\na,1,true\nb,2,false\nc,3,true\n"
-	conf := strings.Replace(reloadConf, "name: lb1", "name: lb1\n  state_dir: .", 1)
-	for _, c := range []struct{ read, confNow, want string }{
-		{read: whole + "d,4,true\n"},
-		{read: "name,id\na,1\nb,2\nc,3\n", want: "lost its column"},
-		{read: "name,id,active\na,1,true\n", want: "max_shrink"},
-		{read: whole, confNow: conf + "# later\n", want: "the configuration has changed"},
+// TestCatchUpBeforeTakeover: a new process takes over with the files as they are, or not at all.
+func TestCatchUpBeforeTakeover(t *testing.T) {
+	const whole = "name,id,active\nacme.com,7,true\nb,2,false\nc,3,true\nd,4,true\n"
+	for _, c := range []struct{ read, now, confNow, want string }{
+		{read: whole, now: whole + "e,5,true\n"},
+		{read: whole, now: strings.Replace(whole, "acme.com,7,true", "acme.com,7,false", 1)},
+		{read: "name,id\nacme.com,7\nb,2\nc,3\nd,4\n", now: whole},
+		{read: "name,id,active\nacme.com,7,true\n", now: whole},
+		{read: whole, now: "name,id,active\nacme.com,7,true\n", want: "max_shrink"},
+		{read: whole, now: whole, confNow: reloadConf + "# later\n", want: "the configuration has changed"},
 	} {
 		f := newReloadFixture(t)
-		f.write("lb.conf", conf)
-		f.write("tenants.csv", whole)
-		old, err := f.load()
-		if err := errors.Join(err, old.current.Load().SaveCopy()); err != nil {
-			t.Fatal(err)
-		}
 		f.write("tenants.csv", c.read)
-		next, err := f.load()
-		if err != nil {
+		if err := f.reload("SIGHUP"); err != nil {
 			t.Fatal(err)
 		}
-		f.write("tenants.csv", whole+"later,9,true\n")
-		f.write("lb.conf", cmp.Or(c.confNow, conf))
-		if err := next.checkFilesOfStart(); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
-			t.Errorf("%q: %v, want %q", c.read, err, c.want)
+		hash := f.current.Load().TenantsFileHash()
+		f.write("tenants.csv", c.now)
+		os.Chtimes(filepath.Join(filepath.Dir(f.path), "tenants.csv"), time.Time{}, time.Now().Add(-restTime))
+		if c.confNow != "" {
+			f.write("lb.conf", c.confNow)
+		}
+		err := f.catchUpBeforeTakeover()
+		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%q: %v, want %q", c.now, err, c.want)
+		}
+		if err == nil && f.current.Load().TenantsFileHash() == hash {
+			t.Errorf("it takes over with %q, not with %q", c.read, c.now)
 		}
 	}
-}
-
-// load returns the reloader of another process with these files.
-func (f *reloadFixture) load() (*reloader, error) {
-	cfg, err := config.Load(f.path)
-	if err != nil {
-		return nil, err
-	}
-	lb, err := newOffline(cfg)
-	if err != nil {
-		return nil, err
-	}
-	return lb.reloader, nil
 }
