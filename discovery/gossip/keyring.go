@@ -37,6 +37,7 @@ type keyring struct {
 	storedPath string // copy in state_dir; empty: nothing is stored
 	log        zerolog.Logger
 	ring       *memberlist.Keyring // safe for concurrent use
+	firstText  string              // content of the copy at the start, even if it was outdated
 
 	mu              sync.Mutex // guards what follows
 	keyFileHash     string     // hash of key_file when it was last read
@@ -67,6 +68,7 @@ func newKeyring(file, stateDir string, log zerolog.Logger) (*keyring, error) {
 		if unread = cmp.Or(ifUnreadable(k.storedPath, err), ifUnreadable(k.removedPath(), unread)); unread != nil {
 			return nil, fmt.Errorf("cannot read the stored gossip keys, and key_file can have a removed one: %w", unread)
 		}
+		k.firstText = string(text)
 		newer, bad := [][]byte(nil), err
 		if err == nil {
 			newer, bad = parseStoredKeys(text, k.keyFileHash)
@@ -129,6 +131,9 @@ func (k *keyring) catchUp() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	defer k.keepSpare()
+	if err := k.catchUpOnRemoved(); err != nil {
+		return err
+	}
 	text, _, err := announce.ReadFile(k.storedPath, keyFileSizeMax)
 	var keys [][]byte
 	switch {
@@ -136,13 +141,29 @@ func (k *keyring) catchUp() error {
 	case os.IsNotExist(err): // the pool has the keys of key_file again
 		keys, _, err = ReadKeys(k.keyFile)
 	case err == nil:
-		keys, err = parseStoredKeys(text, k.keyFileHash)
+		if keys, err = parseStoredKeys(text, k.keyFileHash); len(keys) == 0 && string(text) != k.firstText {
+			keys = k.storedAfterKeyFile(text)
+		}
 	}
 	if len(keys) == 0 || err != nil {
 		return nil // it keeps those that it has
 	}
 	k.savedText = string(text)
 	return k.use(keys)
+}
+
+// storedAfterKeyFile returns the keys of a process that has not read the last change of key_file, because it was being upgraded.
+// They count if they are later, and have all keys of that file.
+func (k *keyring) storedAfterKeyFile(text []byte) [][]byte {
+	line, _, _ := bytes.Cut(text, []byte("\n"))
+	keys, _ := parseStoredKeys(text, strings.TrimPrefix(string(line), storedKeysHeader))
+	stored, err := os.Stat(k.storedPath)
+	file, fileErr := os.Stat(k.keyFile)
+	if err != nil || fileErr != nil || stored.ModTime().Before(file.ModTime()) ||
+		slices.ContainsFunc(k.lastKeys, func(key []byte) bool { return !hasKey(keys, key) }) {
+		return nil
+	}
+	return keys
 }
 
 // use replaces all keys. The first one encrypts.
