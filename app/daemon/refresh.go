@@ -99,8 +99,10 @@ func (r *reloader) catchUp() error {
 		time.Sleep(wait)
 		r.mu.Lock()
 	}
-	return errors.New("its files are still being written")
+	return errStillWritten
 }
+
+var errStillWritten = errors.New("its files are still being written")
 
 // How long a file must be unchanged, and how often catchUp waits for that.
 const restTime, restsMax = time.Second, 5

@@ -56,9 +56,20 @@ func (r *reloader) catchUpBeforeTakeover() error {
 	if cfg := r.current.Load(); config.CheckRegular(cfg.File) == nil && cfg.HasFileChanged() {
 		return errors.New("the configuration has changed while the new process started; try again")
 	}
-	if err := r.catchUp(); err != nil {
+	switch err := r.catchUp(); {
+	case err == nil:
+		return nil
+	case err != errStillWritten:
 		last := r.lastResult.Load()
-		return fmt.Errorf("files have changed while the new process started; try again: %s", cmp.Or(last.Error, last.PendingChange, err.Error()))
+		return fmt.Errorf("files have changed while the new process started; try again: %s", cmp.Or(last.Error, last.PendingChange))
 	}
-	return nil
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	cfg := r.current.Load()
+	for _, file := range cfg.AllFiles() {
+		if dir := &cfg.Tenants.Directory; (file == dir.TenantsFile || file == dir.KeysFile) && r.files.Changed([]string{file}) {
+			return fmt.Errorf("the new process cannot load the change of %q, because files are still being written; try again", file)
+		}
+	}
+	return nil // a page that never rests has kept the other process from reloading, too
 }
