@@ -37,7 +37,8 @@ type keyring struct {
 	storedPath string // copy in state_dir; empty: nothing is stored
 	log        zerolog.Logger
 	ring       *memberlist.Keyring // safe for concurrent use
-	firstText  string              // content of the copy at the start, even if it was outdated
+	firstHash  string              // keyFileHash at the start
+	firstKeys  [][]byte            // those of ring at the start
 
 	mu              sync.Mutex // guards what follows
 	keyFileHash     string     // hash of key_file when it was last read
@@ -68,7 +69,6 @@ func newKeyring(file, stateDir string, log zerolog.Logger) (*keyring, error) {
 		if unread = cmp.Or(ifUnreadable(k.storedPath, err), ifUnreadable(k.removedPath(), unread)); unread != nil {
 			return nil, fmt.Errorf("cannot read the stored gossip keys, and key_file can have a removed one: %w", unread)
 		}
-		k.firstText = string(text)
 		newer, bad := [][]byte(nil), err
 		if err == nil {
 			newer, bad = parseStoredKeys(text, k.keyFileHash)
@@ -83,7 +83,7 @@ func newKeyring(file, stateDir string, log zerolog.Logger) (*keyring, error) {
 			keys = k.withoutRemoved(keys)
 		}
 	}
-	k.lastKeys = keys
+	k.lastKeys, k.firstKeys, k.firstHash = keys, slices.Clone(keys), k.keyFileHash
 	if k.ring, err = memberlist.NewKeyring(keys, keys[0]); err != nil {
 		return nil, fmt.Errorf("cannot use gossip key %q: %w", file, err)
 	}
@@ -121,49 +121,6 @@ func (k *keyring) reload() error {
 	k.keyFileHash, keys = sum, k.withoutRemoved(keys)
 	k.log.Info().Str("key", Fingerprint(keys[0])).Int("keys", len(keys)).Msg("key_file changed; using its gossip keys")
 	return k.use(keys)
-}
-
-// catchUp takes the keys that another process has stored since newKeyring. In an upgrade, that one has been in the pool until now.
-func (k *keyring) catchUp() error {
-	if k == nil || k.storedPath == "" {
-		return nil
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	defer k.keepSpare()
-	if err := k.catchUpOnRemoved(); err != nil {
-		return err
-	}
-	text, _, err := announce.ReadFile(k.storedPath, keyFileSizeMax)
-	var keys [][]byte
-	switch {
-	case k.damaged || string(text) == k.savedText:
-	case os.IsNotExist(err): // the pool has the keys of key_file again
-		keys, _, err = ReadKeys(k.keyFile)
-	case err == nil:
-		if keys, err = parseStoredKeys(text, k.keyFileHash); len(keys) == 0 && string(text) != k.firstText {
-			keys = k.storedAfterKeyFile(text)
-		}
-	}
-	if len(keys) == 0 || err != nil {
-		return nil // it keeps those that it has
-	}
-	k.savedText = string(text)
-	return k.use(keys)
-}
-
-// storedAfterKeyFile returns the keys of a process that has not read the last change of key_file, because it was being upgraded.
-// They count if they are later, and have all keys of that file.
-func (k *keyring) storedAfterKeyFile(text []byte) [][]byte {
-	line, _, _ := bytes.Cut(text, []byte("\n"))
-	keys, _ := parseStoredKeys(text, strings.TrimPrefix(string(line), storedKeysHeader))
-	stored, err := os.Stat(k.storedPath)
-	file, fileErr := os.Stat(k.keyFile)
-	if err != nil || fileErr != nil || stored.ModTime().Before(file.ModTime()) ||
-		slices.ContainsFunc(k.lastKeys, func(key []byte) bool { return !hasKey(keys, key) }) {
-		return nil
-	}
-	return keys
 }
 
 // use replaces all keys. The first one encrypts.

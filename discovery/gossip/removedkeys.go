@@ -25,20 +25,6 @@ func (k *keyring) readRemoved() error {
 	return err
 }
 
-// catchUpOnRemoved ends the keys that another process has noted as removed since newKeyring.
-func (k *keyring) catchUpOnRemoved() error {
-	text, _, err := announce.ReadFile(k.removedPath(), keyFileSizeMax)
-	if err != nil || string(text) == k.savedRemoved {
-		return nil
-	}
-	k.removed, k.savedRemoved = strings.Fields(string(text)), string(text)
-	rest := slices.DeleteFunc(slices.Clone(k.lastKeys), func(key []byte) bool { return slices.Contains(k.removed, Fingerprint(key)) })
-	if len(rest) == 0 { // the stored keys follow
-		return nil
-	}
-	return k.use(rest)
-}
-
 // rememberRemoved notes the keys of the key file that the pool has lost. One that is installed again counts again. After an error,
 // the next call saves them.
 func (k *keyring) rememberRemoved(before, now [][]byte) {
