@@ -59,8 +59,7 @@ type Config struct {
 	// and _; empty: off
 	Discover string `key:"discover,restart" is:"discover name"`
 	// keys, one per line, see `jetway keygen gossip`; the first one encrypts, all decrypt; required unless bind is a
-	// loopback address. After an edit, let `jetway gossip keys list` show it before you change keys with commands: otherwise a deleted key
-	// can stay valid, or the edit can undo the commands. Change no keys while you go back to 0.3.0
+	// loopback address. An edit counts from the next reload or start, together with the `gossip keys` commands that have followed it
 	KeyFile string `key:"key_file,restart" is:"file" check:"gossip keys"`
 	// allow gossip without a key on addresses other than loopback; anyone who can reach the port can then receive traffic
 	Insecure bool `key:"insecure,restart"`

@@ -321,9 +321,9 @@ func TestRemovedKeyWithoutNewFile(t *testing.T) {
 	}
 	os.Remove(k.storedPath)
 	rotated, _ := ParseKeys([]byte(NewSharedKey()))
-	both := formatStoredKeys(append(rotated, k.ring.GetPrimaryKey()), k.keyFileHash)
+	both := formatStoredKeys(append(rotated, k.ring.GetPrimaryKey()), hashKeys(k.fileKeys))
 	err := errors.Join(os.WriteFile(k.storedPath, []byte(both), 0o600), k.use(rotated), k.save())
-	if text, _ := os.ReadFile(k.storedPath); err != nil || string(text) != formatStoredKeys(rotated, k.keyFileHash) {
+	if text, _ := os.ReadFile(k.storedPath); err != nil || string(text) != formatStoredKeys(rotated, hashKeys(k.fileKeys)) {
 		t.Errorf("the copy has %d of %d bytes: %v", len(text), len(both), err)
 	}
 }
@@ -331,7 +331,7 @@ func TestRemovedKeyWithoutNewFile(t *testing.T) {
 // TestKeyFileChangedDuringRotation: a file that has got both keys does not bring back the one that was removed since.
 func TestKeyFileChangedDuringRotation(t *testing.T) {
 	old, next, other := NewSharedKey(), NewSharedKey(), NewSharedKey()
-	for inFile, want := range map[string]string{old + "\n" + next: next, other + "\n" + old: other} {
+	for inFile, want := range map[string]string{old + "\n" + next: next, other + "\n" + old: next + "\n" + other} {
 		file, dir := writeKey(t, old, 0o600), t.TempDir()
 		k, _ := newKeyring(file, dir, zerolog.Nop())
 		keys, _ := ParseKeys([]byte(old + "\n" + next))

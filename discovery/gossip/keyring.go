@@ -37,18 +37,18 @@ type keyring struct {
 	storedPath string // copy in state_dir; empty: nothing is stored
 	log        zerolog.Logger
 	ring       *memberlist.Keyring // safe for concurrent use
-	firstHash  string              // keyFileHash at the start
-	firstKeys  [][]byte            // those of ring at the start
 
-	mu              sync.Mutex // guards what follows
-	keyFileHash     string     // hash of key_file when it was last read
-	lastKeys        [][]byte   // those of ring at the last save or use
-	removed         []string   // see removedkeys.go
-	savedRemoved    string     // likewise
-	savedText       string     // content of the copy at storedPath; empty: there is none
-	saveFailed      bool       // and this was logged
-	damaged         bool       // the copy cannot be used
-	keyFileOutdated bool       // the keys of the pool differ from key_file, and this was logged
+	mu              sync.Mutex   // guards what follows
+	fileKeys        [][]byte     // those of key_file when it was last applied
+	lastKeys        [][]byte     // those of ring at the last noteChanges or use
+	edit            *waitingEdit // nil: there is none
+	changes         uint64       // how many steps noteChanges has seen
+	removed         []string     // see removedkeys.go
+	savedRemoved    string       // likewise
+	savedText       string       // content of the copy at storedPath; empty: there is none
+	saveFailed      bool         // and this was logged
+	damaged         bool         // the copy cannot be used
+	keyFileOutdated bool         // the keys of the pool differ from key_file, and this was logged
 }
 
 // newKeyring reads the key file, and the newer keys of a later rotation if
@@ -61,33 +61,62 @@ func newKeyring(file, stateDir string, log zerolog.Logger) (*keyring, error) {
 	if exposed {
 		log.Warn().Str("key_file", file).Msg("other users can read the gossip key; change its mode to 600")
 	}
-	k := &keyring{keyFile: file, log: log, keyFileHash: hashKeys(keys)}
+	k := &keyring{keyFile: file, log: log, fileKeys: keys, lastKeys: keys}
 	if stateDir != "" {
 		k.storedPath = filepath.Join(stateDir, storedKeysFile)
-		unread := k.readRemoved()
-		text, _, err := announce.ReadFile(k.storedPath, keyFileSizeMax)
-		if unread = cmp.Or(ifUnreadable(k.storedPath, err), ifUnreadable(k.removedPath(), unread)); unread != nil {
-			return nil, fmt.Errorf("cannot read the stored gossip keys, and key_file can have a removed one: %w", unread)
-		}
-		newer, bad := [][]byte(nil), err
-		if err == nil {
-			newer, bad = parseStoredKeys(text, k.keyFileHash)
-		}
-		if k.damaged = bad != nil && !os.IsNotExist(bad); k.damaged {
-			log.Warn().Str("file", k.storedPath).Err(bad).Msg("cannot use the gossip keys stored in state_dir; using key_file")
-		}
-		if len(newer) > 0 {
-			k.savedText = string(text)
-			keys = newer
-		} else {
-			keys = k.withoutRemoved(keys)
+		if k.lastKeys, err = k.readStored(keys); err != nil {
+			return nil, err
 		}
 	}
-	k.lastKeys, k.firstKeys, k.firstHash = keys, slices.Clone(keys), k.keyFileHash
-	if k.ring, err = memberlist.NewKeyring(keys, keys[0]); err != nil {
+	if k.ring, err = memberlist.NewKeyring(k.lastKeys, k.lastKeys[0]); err != nil {
 		return nil, fmt.Errorf("cannot use gossip key %q: %w", file, err)
 	}
 	return k, nil
+}
+
+// readStored returns the keys that count while key_file has inFile.
+func (k *keyring) readStored(inFile [][]byte) ([][]byte, error) {
+	removed, _, unread := announce.ReadFile(k.removedPath(), keyFileSizeMax) // without it, the key file counts as it is
+	text, _, err := announce.ReadFile(k.storedPath, keyFileSizeMax)
+	if unread = cmp.Or(ifUnreadable(k.storedPath, err), ifUnreadable(k.removedPath(), unread)); unread != nil {
+		return nil, fmt.Errorf("cannot read the stored gossip keys, and key_file can have a removed one: %w", unread)
+	}
+	k.removed, k.savedRemoved, k.savedText = strings.Fields(string(removed)), string(removed), ""
+	var newer [][]byte
+	if err == nil {
+		newer, err = parseStoredKeys(text, hashKeys(inFile))
+	}
+	if err == nil { // save removes an outdated copy, which would count again if key_file got its former keys back
+		k.savedText = string(text)
+	}
+	damaged := err != nil && !os.IsNotExist(err)
+	if damaged && !k.damaged {
+		k.log.Warn().Str("file", k.storedPath).Err(err).Msg("cannot use the gossip keys stored in state_dir; using key_file")
+	}
+	if k.damaged = damaged; len(newer) > 0 {
+		return newer, nil
+	}
+	return k.withoutRemoved(inFile), nil
+}
+
+// catchUp takes the keys with which a process would start now. In an upgrade, another one has been in the pool since newKeyring.
+func (k *keyring) catchUp() error {
+	if k == nil || k.storedPath == "" {
+		return nil
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	defer k.keepSpare()
+	inFile, _, err := ReadKeys(k.keyFile)
+	if err != nil {
+		inFile = k.fileKeys
+	}
+	keys, err := k.readStored(inFile)
+	if err != nil {
+		return nil // it keeps those that it has
+	}
+	k.fileKeys = inFile
+	return k.use(keys)
 }
 
 // ifUnreadable returns the error of reading a file if the file is there and can be intact.
@@ -114,11 +143,17 @@ func (k *keyring) reload() error {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.noteChanges()
 	sum := hashKeys(keys)
-	if sum == k.keyFileHash {
+	if sum == hashKeys(k.fileKeys) {
 		return nil
 	}
-	k.keyFileHash, keys = sum, k.withoutRemoved(keys)
+	if k.fileKeys = keys; k.edit != nil && k.edit.fileHash == sum {
+		keys = k.edit.keys
+	} else {
+		keys = k.withoutRemoved(keys)
+	}
+	k.edit = nil
 	k.log.Info().Str("key", Fingerprint(keys[0])).Int("keys", len(keys)).Msg("key_file changed; using its gossip keys")
 	return k.use(keys)
 }
@@ -138,22 +173,26 @@ func (k *keyring) use(keys [][]byte) (err error) {
 	return err
 }
 
-// save stores the current keys in state_dir if they differ from key_file. Any
-// node of the gossip pool can change them at any time. Without encryption (k is nil)
-// there is nothing to do.
-func (k *keyring) save() error {
+// save stores the keys for the next start in state_dir if they differ from key_file. Any
+// node of the gossip pool can change them at any time; see noteChanges for confirmed.
+// Without encryption (k is nil) there is nothing to do.
+func (k *keyring) save(confirmed ...keyChange) error {
 	if k == nil {
 		return nil
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	keys := k.ring.GetKeys() // with the lock, or an earlier call could write last
-	k.noteRemovals(keys)
+	k.noteChanges(confirmed...)
+	k.saveRemoved()
 	defer k.keepSpare()
-	same := hashKeys(keys) == k.keyFileHash
+	keys, fileHash := k.lastKeys, hashKeys(k.fileKeys)
+	if k.edit != nil {
+		keys, fileHash = k.edit.keys, k.edit.fileHash
+	}
+	same := hashKeys(keys) == fileHash
 	text := ""
 	if !same {
-		text = formatStoredKeys(keys, k.keyFileHash)
+		text = formatStoredKeys(keys, fileHash)
 	}
 	if text == k.savedText {
 		return nil
@@ -212,22 +251,6 @@ func (k *keyring) keepSpare() {
 	}
 	if _, err := os.Stat(k.sparePath()); os.IsNotExist(err) {
 		files.ReplaceText(k.sparePath(), 0o600, time.Time{}, strings.Repeat("\n", spareSize)) // each save tries again
-	}
-}
-
-// noteRemovals lets a key_file count as read that was changed during a rotation, and has a key that is removed now. Otherwise
-// the next reload or start would bring this key back. A file with a key that the pool lacks still counts as newer.
-func (k *keyring) noteRemovals(keys [][]byte) {
-	before := k.lastKeys
-	k.lastKeys = slices.Clone(keys)
-	k.rememberRemoved(before, keys)
-	isUnknown := func(key []byte) bool { return !hasKey(before, key) }
-	isRemoved := func(key []byte) bool { return !hasKey(keys, key) }
-	if !slices.ContainsFunc(before, isRemoved) {
-		return
-	}
-	if inFile, _, err := ReadKeys(k.keyFile); err == nil && slices.ContainsFunc(inFile, isRemoved) && !slices.ContainsFunc(inFile, isUnknown) {
-		k.keyFileHash = hashKeys(inFile)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"jetway/discovery/announce"
 	"jetway/internal/files"
 )
 
@@ -19,24 +18,10 @@ func (k *keyring) removedPath() string {
 	return filepath.Join(filepath.Dir(k.storedPath), removedKeysFile)
 }
 
-func (k *keyring) readRemoved() error {
-	text, _, err := announce.ReadFile(k.removedPath(), keyFileSizeMax) // without it, the key file counts as it is
-	k.removed, k.savedRemoved = strings.Fields(string(text)), string(text)
-	return err
-}
-
-// rememberRemoved notes the keys of the key file that the pool has lost. One that is installed again counts again. After an error,
+// saveRemoved stores which keys of the key file the pool has lost. One that is installed again counts again. After an error,
 // the next call saves them.
-func (k *keyring) rememberRemoved(before, now [][]byte) {
-	k.removed = slices.DeleteFunc(k.removed, func(fingerprint string) bool { return hasFingerprint(now, fingerprint) })
-	for _, key := range before {
-		if hasKey(now, key) {
-			continue
-		}
-		if inFile, _, err := ReadKeys(k.keyFile); err != nil || hasKey(inFile, key) {
-			k.removed = append(k.removed, Fingerprint(key))
-		}
-	}
+func (k *keyring) saveRemoved() {
+	k.removed = slices.DeleteFunc(k.removed, func(fingerprint string) bool { return hasFingerprint(k.lastKeys, fingerprint) })
 	text := strings.Join(k.removed, "\n")
 	if k.storedPath != "" && text != k.savedRemoved && files.ReplaceText(k.removedPath(), 0o600, time.Time{}, text) == nil {
 		k.savedRemoved = text
@@ -54,6 +39,7 @@ func (k *keyring) withoutRemoved(inFile [][]byte) [][]byte {
 	isRemoved := func(key []byte) bool { return slices.Contains(k.removed, Fingerprint(key)) }
 	rest := slices.DeleteFunc(slices.Clone(inFile), isRemoved)
 	if len(rest) == 0 || len(rest) == len(inFile) {
+		k.removed = nil
 		return inFile
 	}
 	k.log.Warn().Str("key", Fingerprint(inFile[slices.IndexFunc(inFile, isRemoved)])).Str("key_file", k.keyFile).

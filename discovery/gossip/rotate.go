@@ -55,7 +55,7 @@ func (g *Gossip) ManageKeys(ctx context.Context, verb, key, fingerprint string, 
 // installKey sends a key to every node and checks that all of them have it. No
 // node encrypts with it yet.
 func (g *Gossip) installKey(ctx context.Context, key []byte) (KeyReport, error) {
-	return g.serf.changeKeys(ctx, func(m *serf.KeyManager, _ KeyReport) (*serf.KeyResponse, error) {
+	return g.serf.changeKeys(ctx, keyChange{"install", Fingerprint(key)}, func(m *serf.KeyManager, _ KeyReport) (*serf.KeyResponse, error) {
 		return m.InstallKey(EncodeKey(key))
 	}, func(after KeyReport) error {
 		return after.errorIfMissing(Fingerprint(key), "not every node has the key yet; install it again, or start these nodes with the new key")
@@ -65,7 +65,7 @@ func (g *Gossip) installKey(ctx context.Context, key []byte) (KeyReport, error) 
 // useKey makes every node encrypt with a key. It refuses if a node does not
 // have the key or did not respond, unless force is set.
 func (g *Gossip) useKey(ctx context.Context, fingerprint string, force bool) (KeyReport, error) {
-	return g.serf.changeKeys(ctx, func(m *serf.KeyManager, before KeyReport) (*serf.KeyResponse, error) {
+	return g.serf.changeKeys(ctx, keyChange{"use", fingerprint}, func(m *serf.KeyManager, before KeyReport) (*serf.KeyResponse, error) {
 		key, err := before.find(fingerprint)
 		if err == nil && !force {
 			err = before.errorIfMissing(key.Fingerprint, "nothing was changed; install the key again, or use --force")
@@ -85,7 +85,7 @@ func (g *Gossip) useKey(ctx context.Context, fingerprint string, force bool) (Ke
 // removeKey removes a key from every node. It refuses if a node encrypts with
 // it or, unless force is set, if a node did not respond.
 func (g *Gossip) removeKey(ctx context.Context, fingerprint string, force bool) (KeyReport, error) {
-	return g.serf.changeKeys(ctx, func(m *serf.KeyManager, before KeyReport) (*serf.KeyResponse, error) {
+	return g.serf.changeKeys(ctx, keyChange{"remove", fingerprint}, func(m *serf.KeyManager, before KeyReport) (*serf.KeyResponse, error) {
 		key, err := before.find(fingerprint)
 		switch {
 		case err != nil:
@@ -106,7 +106,7 @@ func (g *Gossip) removeKey(ctx context.Context, fingerprint string, force bool) 
 
 // changeKeys changes the keys of the whole gossip pool and then checks the
 // result on every node. change returns nil if it changes nothing.
-func (p *serfRunner) changeKeys(ctx context.Context, change func(*serf.KeyManager, KeyReport) (*serf.KeyResponse, error), check func(KeyReport) error) (KeyReport, error) {
+func (p *serfRunner) changeKeys(ctx context.Context, step keyChange, change func(*serf.KeyManager, KeyReport) (*serf.KeyResponse, error), check func(KeyReport) error) (KeyReport, error) {
 	p.rotationMu.Lock()
 	defer p.rotationMu.Unlock()
 	before, err := p.queryKeys(ctx)
@@ -126,7 +126,10 @@ func (p *serfRunner) changeKeys(ctx context.Context, change func(*serf.KeyManage
 	for node, text := range resp.Messages {
 		after.Refusals[announce.Clip(node)] = announce.Clip(text)
 	}
-	for node, why := range p.queryUnsaved(ctx, s, after.Nodes-len(after.Unresponsive)) {
+	if key, err := before.find(step.fingerprint); err == nil { // the operator can give its beginning
+		step.fingerprint = key.Fingerprint
+	}
+	for node, why := range p.queryUnsaved(ctx, s, after.Nodes-len(after.Unresponsive), step) {
 		after.Refusals[announce.Clip(node)] = "a restart would forget this: " + why
 	}
 	if err == nil {

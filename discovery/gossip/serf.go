@@ -90,7 +90,7 @@ func (p *serfRunner) openTransport(ml *memberlist.Config) (memberlist.Transport,
 }
 
 func (p *serfRunner) serfConfig(tags map[string]string) (*serf.Config, error) {
-	logger := log.New(&serfLog{log: p.log, onWarning: p.countWarning, beforeKeyList: p.saveKeys,
+	logger := log.New(&serfLog{log: p.log, onWarning: p.countWarning, beforeKeyList: func() { p.saveKeys() },
 		beforeKeyChange: func() { p.keysChangedAt.Store(new(time.Now())) }}, "", 0)
 	conf := serf.DefaultConfig()
 	conf.NodeName = p.name

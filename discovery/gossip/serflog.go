@@ -18,7 +18,7 @@ type serfLog struct {
 	log       zerolog.Logger
 	onWarning func(text string) // called for every warning; Serf may hold its locks meanwhile
 	// beforeKeyList is called before this node lists its keys, by which it confirms a change. Serf has no other hook there.
-	beforeKeyList func() error
+	beforeKeyList func()
 	// beforeKeyChange is called before this node changes its keys for a query.
 	beforeKeyChange func()
 	limiter         discovery.LogLimiter
@@ -32,7 +32,7 @@ func (w *serfLog) Write(line []byte) (int, error) {
 	}
 	switch text {
 	case "serf: Received list-keys query":
-		w.beforeKeyList() // it reports an error itself
+		w.beforeKeyList()
 	case "serf: Received install-key query", "serf: Received use-key query", "serf: Received remove-key query":
 		w.beforeKeyChange()
 	}

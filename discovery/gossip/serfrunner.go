@@ -223,8 +223,8 @@ func (p *serfRunner) keepSavingKeys(ctx context.Context) {
 }
 
 // saveKeys also reports its error as a problem.
-func (p *serfRunner) saveKeys() error {
-	err := p.keys.save()
+func (p *serfRunner) saveKeys(confirmed ...keyChange) error {
+	err := p.keys.save(confirmed...)
 	if err != nil {
 		p.recordProblem(err.Error())
 		p.recordError(err)

@@ -21,13 +21,13 @@ const (
 )
 
 // queryUnsaved returns why nodes cannot store their keys, by name. It waits for so many nodes, or for the end of the query,
-// because Serf agents and earlier releases do not respond.
-func (p *serfRunner) queryUnsaved(ctx context.Context, s *serf.Serf, nodes int) map[string]string {
+// because Serf agents and earlier releases do not respond. The query names the step, which Serf does not show to a node.
+func (p *serfRunner) queryUnsaved(ctx context.Context, s *serf.Serf, nodes int, step keyChange) map[string]string {
 	unsaved := map[string]string{}
-	if err := p.saveKeys(); err != nil {
+	if err := p.saveKeys(step); err != nil {
 		unsaved[p.name] = err.Error()
 	}
-	resp, err := s.Query(unsavedQuery, nil, nil)
+	resp, err := s.Query(unsavedQuery, []byte(step.verb+" "+step.fingerprint), nil)
 	if err != nil {
 		return unsaved // the query for the keys has failed too
 	}
@@ -50,7 +50,8 @@ func (p *serfRunner) queryUnsaved(ctx context.Context, s *serf.Serf, nodes int) 
 // respondUnsaved responds to unsavedQuery.
 func (p *serfRunner) respondUnsaved(q *serf.Query) {
 	text := unsavedMark
-	if err := p.saveKeys(); err != nil {
+	verb, fingerprint, _ := strings.Cut(string(q.Payload), " ")
+	if err := p.saveKeys(keyChange{verb, fingerprint}); err != nil {
 		if cause, is := errors.AsType[syscall.Errno](err); is { // the paths before it would fill the response
 			err = fmt.Errorf("cannot store the gossip keys: %w", cause)
 		}
