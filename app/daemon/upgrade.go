@@ -287,11 +287,12 @@ func (lb *loadBalancer) replaceBy(ctx context.Context) (next successor, link *pr
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	lb.orders.oldFiles.OnRaise(func() { cancel(errOrderGiven) })
+	keyChanges := lb.gossip.KeyChanges()
 	process, link, err := lb.startSuccessor()
 	if err != nil {
 		return next, nil, fmt.Errorf("cannot start %s: %w", lb.program.path, err)
 	}
-	if next, err = lb.handOverTo(ctx, link); err != nil {
+	if next, err = lb.handOverTo(ctx, link, keyChanges); err != nil {
 		process.Kill() // an error means that it has ended
 		go process.Wait()
 		link.Close()
@@ -365,8 +366,8 @@ func (lb *loadBalancer) startSuccessor() (*os.Process, *processLink, error) {
 	return c.Process, newProcessLink(ours[0]), nil
 }
 
-// handOverTo waits until the new process is ready, and makes it serve clients.
-func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink) (next successor, err error) {
+// handOverTo waits until the new process is ready, and makes it serve clients. keyChanges is that of gossip before its start.
+func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink, keyChanges uint64) (next successor, err error) {
 	stop := context.AfterFunc(ctx, func() { l.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	own := inheritance{Protocol: upgradeProtocol, Node: lb.node, CookieKey: lb.sessions.secretInMemory(), Members: lb.members.CurrentLists(),
@@ -390,6 +391,9 @@ func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink) (next su
 	}
 	if err := lb.checkFilesOfSuccessor(); err != nil { // they can have changed before it read them
 		return next, err
+	}
+	if !next.HasStore && lb.gossip.KeyChanges() != keyChanges { // it reads them only once
+		return next, errors.New("the gossip keys were changed while the earlier release started; try again")
 	}
 	if lb.draining.Load() {
 		return next, errors.New("this load balancer is stopping")
