@@ -34,7 +34,7 @@ agent does so only with -keyring-file. If some nodes are down, wait a day
 between use and remove: they still need the old key, or the new one in their
 files. One that returns with the old key lets its holders into the whole pool,
 so repeat remove then. A removed key returns if you add it to a key file, or
-change that to only old keys. Keep fewer than 15 keys: Serf cuts longer lists,
+leave only removed keys there. Keep fewer than 15 keys: Serf cuts longer lists,
 and its agent 0.9.4 can crash at them. A Jetway that cannot save its state forgets
 a rotation also at an upgrade. Its audit log does not name the key.`
 	keys.Example = "  jetway gossip keys list"

@@ -59,7 +59,8 @@ type Config struct {
 	// and _; empty: off
 	Discover string `key:"discover,restart" is:"discover name"`
 	// keys, one per line, see `jetway keygen gossip`; the first one encrypts, all decrypt; required unless bind is a
-	// loopback address. An edit counts from the next reload or start, together with the `gossip keys` commands that have followed it
+	// loopback address. At the next reload or start, an edited file replaces all keys of this node, also the one in use;
+	// `gossip keys` commands since the edit still hold
 	KeyFile string `key:"key_file,restart" is:"file" check:"gossip keys"`
 	// allow gossip without a key on addresses other than loopback; anyone who can reach the port can then receive traffic
 	Insecure bool `key:"insecure,restart"`

@@ -89,8 +89,8 @@ func (k *keyring) noteChanges(confirmed ...keyChange) {
 		if k.edit != nil {
 			k.edit.keys = c.applyTo(k.edit.keys, pool)
 		}
-		if c.verb == "remove" && (err != nil || slices.ContainsFunc(inFile, c.isAbout)) && !slices.Contains(k.removed, c.fingerprint) {
-			k.removed = append(k.removed, c.fingerprint)
+		if c.verb == "remove" && (err != nil || slices.ContainsFunc(inFile, c.isAbout)) {
+			k.noteRemoved(c.fingerprint)
 		}
 	}
 }

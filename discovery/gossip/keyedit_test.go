@@ -198,3 +198,18 @@ func TestCommandsFollowEditAtOtherNode(t *testing.T) {
 		}
 	})
 }
+
+// TestKeyRemovedByLastRelease: that has stored only the remaining keys.
+func TestKeyRemovedByLastRelease(t *testing.T) {
+	t.Parallel()
+	s := newKeyScene(t, "A")
+	if err := os.WriteFile(s.node.storedPath, []byte(formatStoredKeys([][]byte{keyNamed('B')}, hashKeys(s.node.fileKeys))), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []string{"restart", "file AB", "restart"} {
+		s.do(step)
+	}
+	if got := lettersOf(s.node); got != "B" {
+		t.Errorf("got %s", got)
+	}
+}

@@ -37,18 +37,19 @@ func (m lateMerge) MergeRemoteState(state []byte, join bool) {
 	m.Delegate.MergeRemoteState(state, join)
 }
 
-// mergeHook puts a lateMerge in front of Serf's delegate. Serf sets the delegate
+// mergeHook puts a lateMerge and a keyOrder in front of Serf's delegate. Serf sets the delegate
 // itself, immediately before it starts memberlist. The first thing that memberlist
 // does then is to call FinalAdvertiseAddr, before it starts goroutines.
 type mergeHook struct {
 	memberlist.Transport
-	config  *memberlist.Config
-	once    sync.Once
-	created atomic.Bool // serf.Create has returned
+	config          *memberlist.Config
+	keyChangesSince *queryTime
+	once            sync.Once
+	created         atomic.Bool // serf.Create has returned
 }
 
 // FinalAdvertiseAddr implements memberlist.Transport.
 func (h *mergeHook) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
-	h.once.Do(func() { h.config.Delegate = lateMerge{h.config.Delegate, &h.created} })
+	h.once.Do(func() { h.config.Delegate = lateMerge{keyOrder{h.config.Delegate, h.keyChangesSince}, &h.created} })
 	return h.Transport.FinalAdvertiseAddr(ip, port)
 }

@@ -18,6 +18,12 @@ func (k *keyring) removedPath() string {
 	return filepath.Join(filepath.Dir(k.storedPath), removedKeysFile)
 }
 
+func (k *keyring) noteRemoved(fingerprint string) {
+	if !slices.Contains(k.removed, fingerprint) {
+		k.removed = append(k.removed, fingerprint)
+	}
+}
+
 // saveRemoved stores which keys of the key file the pool has lost. One that is installed again counts again. After an error,
 // the next call saves them.
 func (k *keyring) saveRemoved() {

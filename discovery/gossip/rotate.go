@@ -153,7 +153,7 @@ func (r *KeyReport) find(fingerprint string) (found KeyUse, err error) {
 		return found, fmt.Errorf("no node that responded has key %q, but %s did not respond and may have it; try again later", announce.Clip(fingerprint), joinNames(absent))
 	}
 	if found.Fingerprint == "" || len(fingerprint) < 4 {
-		return found, fmt.Errorf("cannot find key %q: expected a fingerprint from \"jetway gossip keys list\"", announce.Clip(fingerprint))
+		return found, fmt.Errorf("cannot find key %q on any node: expected a fingerprint from \"jetway gossip keys list\"", announce.Clip(fingerprint))
 	}
 	return found, nil
 }

@@ -68,6 +68,7 @@ type serfRunner struct {
 	keys             *keyring // nil: no encryption
 	filter           *gossipFilter
 	keysChangedAt    atomic.Pointer[time.Time] // by a query; nil: never
+	keyChangesSince  queryTime                 // see keyOrder
 	nodes            *nodeCache
 	stalls           stallDetector
 	refreshRequested chan struct{}    // capacity 1: the list of nodes may have changed

@@ -49,6 +49,7 @@ func (p *serfRunner) queryUnsaved(ctx context.Context, s *serf.Serf, nodes int, 
 
 // respondUnsaved responds to unsavedQuery.
 func (p *serfRunner) respondUnsaved(q *serf.Query) {
+	p.keyChangesSince.raise(uint64(q.LTime)) // this query ends a change
 	text := unsavedMark
 	verb, fingerprint, _ := strings.Cut(string(q.Payload), " ")
 	if err := p.saveKeys(keyChange{verb, fingerprint}); err != nil {

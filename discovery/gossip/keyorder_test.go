@@ -1,0 +1,55 @@
+package gossip
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/serf/serf"
+)
+
+// TestNoReplayOfKeyChanges: a node does not get what another one has changed while it was alone.
+func TestNoReplayOfKeyChanges(t *testing.T) {
+	steps := []struct{ verb, letter string }{{"install", "B"}, {"use", "B"}, {"remove", "A"}, {"install", "C"}, {"use", "C"}, {"remove", "B"}}
+	// With isSender, the node that comes does not learn the time from its first state.
+	f := func(name string, change func(ctx context.Context, lb *Gossip, verb, key string) error, isSender bool) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				t.Cleanup(func() { time.Sleep(time.Minute) }) // Serf's last timers end
+				n := &network{nodes: map[string]*wire{}}
+				lb := startGossipIn(t, n, "lb", Config{KeyFile: writeKey(t, keyFileOf("A"), 0o600)})
+				for _, s := range steps {
+					if err := change(t.Context(), lb.Gossip, s.verb, EncodeKey(keyNamed(s.letter[0]))); err != nil {
+						t.Fatal(err)
+					}
+				}
+				other := startGossipIn(t, n, "other", Config{KeyFile: writeKey(t, keyFileOf("C"), 0o600)})
+				if isSender {
+					other.serf.keyChangesSince.Store(1)
+				}
+				other.serf.setSeeds([]string{lb.addr})
+				time.Sleep(10 * time.Second)
+				if got, st := lettersOf(other.serf.keys), other.Status(); got != "C" || !st.Joined || other.serf.keysChangedAt.Load() != nil {
+					t.Errorf("it has %s, the last change came at %v, and it has joined: %t", got, other.serf.keysChangedAt.Load(), st.Joined)
+				}
+				if _, err := other.ManageKeys(t.Context(), "install", keyFileOf("D"), "", false); err != nil {
+					t.Errorf("a new change: %v", err)
+				}
+			})
+		})
+	}
+	f("Jetway sends none", func(ctx context.Context, lb *Gossip, verb, key string) error {
+		keys, _ := ParseKeys([]byte(key))
+		_, err := lb.ManageKeys(ctx, verb, key, Fingerprint(keys[0]), false)
+		return err
+	}, true)
+	f("Jetway follows none of Serf", func(_ context.Context, lb *Gossip, verb, key string) error {
+		s, err := lb.serf.currentSerf()
+		if err == nil {
+			m := s.KeyManager()
+			_, err = map[string]func(string) (*serf.KeyResponse, error){"install": m.InstallKey, "use": m.UseKey, "remove": m.RemoveKey}[verb](key)
+		}
+		return err
+	}, false)
+}
