@@ -164,6 +164,7 @@ func TestStopServesConnectionOfLastMoment(t *testing.T) {
 		if response, _ := io.ReadAll(client); !strings.HasPrefix(string(response), "HTTP/1.1 200 ") {
 			t.Errorf("the response is %q", response)
 		}
+		<-s.stopped // net/http polls for the end of the connection
 	})
 }
 
