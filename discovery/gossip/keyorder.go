@@ -16,7 +16,8 @@ const stateType, queryType = 2, 4
 // That would get keys that were removed long ago. So Jetway neither follows nor passes on a change of keys that is outdated.
 type keyOrder struct {
 	memberlist.Delegate
-	since *queryTime // changes before it are outdated
+	since      *queryTime  // changes before it are outdated
+	hasBacklog func() bool // so are those that have waited through a standstill, because later ones can be missing
 }
 
 // queryTime is a time on the logical clock of Serf's queries.
@@ -42,7 +43,7 @@ func (o keyOrder) isOutdated(message []byte) bool {
 	switch q.Name {
 	case serf.InternalQueryPrefix + "install-key", serf.InternalQueryPrefix + "use-key", serf.InternalQueryPrefix + "remove-key", unsavedQuery:
 		o.since.raise(q.LTime)
-		return q.LTime < o.since.Load()
+		return q.LTime < o.since.Load() || o.hasBacklog()
 	}
 	return false
 }

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/serf/serf"
 )
 
@@ -52,4 +53,35 @@ func TestNoReplayOfKeyChanges(t *testing.T) {
 		}
 		return err
 	}, false)
+}
+
+// TestBacklogOfKeyChanges: after a standstill, a node drops those that have waited, and no other queries.
+func TestBacklogOfKeyChanges(t *testing.T) {
+	for name, isChange := range map[string]bool{"_serf_use-key": true, "_serf_install-key": true, "_serf_remove-key": true, listKeysQuery: false} {
+		var query []byte
+		codec.NewEncoderBytes(&query, &codec.MsgpackHandle{}).MustEncode(struct{ Name string }{name})
+		for _, has := range []bool{true, false} {
+			o := keyOrder{since: new(queryTime), hasBacklog: func() bool { return has }}
+			if got := o.isOutdated(append([]byte{queryType}, query...)); got != (isChange && has) {
+				t.Errorf("%s, with a backlog: %t; outdated: %t", name, has, got)
+			}
+		}
+	}
+}
+
+// TestNodeMissesOnlyTheChange: it responds to the questions before and after it, with its former key.
+func TestNodeMissesOnlyTheChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // Serf's last timers end
+		n, file := &network{nodes: map[string]*wire{}}, writeKey(t, keyFileOf("AB"), 0o600)
+		lb := startGossipIn(t, n, "lb", Config{KeyFile: file})
+		other := startGossipIn(t, n, "other", Config{KeyFile: file, Join: []string{lb.addr}})
+		time.Sleep(10 * time.Second)
+		other.serf.keyChangesSince.raise(1000)
+		for _, force := range []bool{false, true} {
+			if report, err := lb.ManageKeys(t.Context(), "use", "", Fingerprint(keyNamed('B')), force); (err == nil) != force || len(report.Unresponsive) > 0 {
+				t.Errorf("with force: %t; silent: %v, error: %v", force, report.Unresponsive, err)
+			}
+		}
+	})
 }

@@ -42,14 +42,17 @@ func (m lateMerge) MergeRemoteState(state []byte, join bool) {
 // does then is to call FinalAdvertiseAddr, before it starts goroutines.
 type mergeHook struct {
 	memberlist.Transport
-	config          *memberlist.Config
-	keyChangesSince *queryTime
-	once            sync.Once
-	created         atomic.Bool // serf.Create has returned
+	config  *memberlist.Config
+	order   keyOrder // without its Delegate
+	once    sync.Once
+	created atomic.Bool // serf.Create has returned
 }
 
 // FinalAdvertiseAddr implements memberlist.Transport.
 func (h *mergeHook) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
-	h.once.Do(func() { h.config.Delegate = lateMerge{keyOrder{h.config.Delegate, h.keyChangesSince}, &h.created} })
+	h.once.Do(func() {
+		h.order.Delegate = h.config.Delegate
+		h.config.Delegate = lateMerge{h.order, &h.created}
+	})
 	return h.Transport.FinalAdvertiseAddr(ip, port)
 }

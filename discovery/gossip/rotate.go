@@ -78,6 +78,9 @@ func (g *Gossip) useKey(ctx context.Context, fingerprint string, force bool) (Ke
 		if key, err := after.find(fingerprint); err == nil && !key.UsedByThisNode {
 			return fmt.Errorf("this load balancer still encrypts with another key than %s; try again", fingerprint)
 		}
+		if !force && slices.ContainsFunc(after.Keys, func(k KeyUse) bool { return k.Encrypting > 0 && !strings.HasPrefix(k.Fingerprint, fingerprint) }) {
+			return fmt.Errorf("some nodes still encrypt with another key than %s; try again", fingerprint)
+		}
 		return after.errorIfSilent(force, "may still encrypt with another key")
 	})
 }

@@ -17,13 +17,14 @@ const ignoreFailuresFor = 30 * time.Second // after a pause, ignore gossip failu
 // example because it was stopped or had no CPU time. After such a pause, gossip
 // wrongly reports that other nodes failed.
 type stallDetector struct {
+	standstill          loop.Standstill
 	stalls              atomic.Uint64
 	ignoreFailuresUntil atomic.Int64 // Unix nanoseconds; ignore gossip failures until then
 }
 
 // watch runs until ctx ends.
 func (s *stallDetector) watch(ctx context.Context, log zerolog.Logger, onProblem func(string)) {
-	new(loop.Standstill).Watch(ctx, func(gap time.Duration) {
+	s.standstill.Watch(ctx, func(gap time.Duration) {
 		s.stalls.Add(1)
 		s.ignoreFailuresUntil.Store(time.Now().Add(ignoreFailuresFor).UnixNano())
 		onProblem(fmt.Sprintf("the process was paused for %s", gap.Round(100*time.Millisecond)))

@@ -30,6 +30,21 @@ func (s *Standstill) Watch(ctx context.Context, woke func(gap time.Duration)) {
 	}
 }
 
+// wokeNear returns the end of a standstill through which a message may have waited that was read at this time, or nil.
+func (s *Standstill) wokeNear(readAt time.Time) *time.Time {
+	ran, woke := s.ranAt.Load(), s.wokeAt.Load()
+	if ran != nil && time.Since(*ran) >= standstillMin { // Watch has not run since
+		woke = new(time.Now())
+	}
+	if woke == nil || readAt.Sub(*woke) >= backlogTime {
+		return nil
+	}
+	return woke
+}
+
+// HasBacklog reports whether a message that is read now may have waited through a standstill.
+func (s *Standstill) HasBacklog() bool { return s.wokeNear(time.Now()) != nil }
+
 // request is the key and the value in a context.
 type request struct {
 	*Standstill
@@ -65,11 +80,8 @@ func CheckAbandoned(ctx context.Context) error {
 	if !has {
 		return nil
 	}
-	ran, woke := r.ranAt.Load(), r.wokeAt.Load()
-	if ran != nil && time.Since(*ran) >= standstillMin { // Watch has not run since
-		woke = new(time.Now())
-	}
-	if woke == nil || r.readAt.Sub(*woke) >= backlogTime {
+	woke := r.wokeNear(r.readAt)
+	if woke == nil {
 		return nil
 	}
 	if Pause(ctx, noticeClosed-min(time.Since(*woke), time.Since(r.readAt))); errors.Is(ctx.Err(), context.Canceled) {
