@@ -85,7 +85,8 @@ type Config struct {
 	TokenFile string `key:"token_file" is:"file" check:"tokens"`
 	// the admin socket, through which operators on this machine use the API; empty: /run/jetway-NAME.sock, or a folder
 	// of the user of Jetway, see [who can use it](admin-api.md#who-can-use-it); set it for commands of other users, or of a unit with its own `RuntimeDirectory`.
-	// If you change it together with `address` and `state_dir`, commands that edit tenants take Jetway for stopped until its restart
+	// If you change it together with `address` and `state_dir`, commands that edit tenants take Jetway for stopped until its restart.
+	// They need one to three minutes to warn of a frozen Jetway
 	Socket string `key:"socket,restart" is:"file"`
 	// group whose members are operators, in addition to root and the user of Jetway: they can open the admin socket; a name in /etc/group, or a number
 	SocketGroup string `key:"group" is:"group"`

@@ -20,7 +20,8 @@ type Exec struct {
 	Dir     string   // working directory; empty: that of Jetway
 	// time between two runs
 	Interval time.Duration `key:"interval" default:"10s" min:"1s"`
-	// Jetway stops the command after this time and keeps using the last valid list
+	// Jetway stops the command after this time and keeps using the last valid list. One that hangs outlives a Jetway that
+	// is killed, as the new process of a failed upgrade is
 	Timeout  time.Duration    `key:"timeout" default:"5s" min:"1ms"`
 	Settings command.Settings `key:",inline"`
 }
