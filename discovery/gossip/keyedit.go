@@ -101,7 +101,9 @@ func (g *Gossip) KeyChanges() uint64 {
 		return 0
 	}
 	k := g.serf.keys
-	g.serf.saveKeys() // it reports an error itself
+	if g.serf.current.Load() != nil { // before that, the stored keys can be newer
+		g.serf.saveKeys() // it reports an error itself
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.changes
