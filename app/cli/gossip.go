@@ -26,7 +26,9 @@ keys of all nodes: every Jetway, every "jetway member" and every Serf agent.
   jetway gossip keys remove old.key    # no node accepts the old key any more
 
 Each step checks the result on every node. Run them all at one load balancer:
-simultaneous steps at two can split the pool.
+simultaneous steps at two can split the pool. First check that "list" counts all
+your nodes: it misses those that have left, or that were down when this Jetway
+started. A node that was frozen takes no step for 5 seconds; repeat it then.
 
 Then replace the old key by the new one in the key files, because nodes read them
 when they start. Jetway and "jetway member" with a state_dir remember the new key; a Serf

@@ -155,8 +155,11 @@ func (r *KeyReport) find(fingerprint string) (found KeyUse, err error) {
 	if absent := slices.Concat(r.Unresponsive, r.Down); found.Fingerprint == "" && len(absent) > 0 {
 		return found, fmt.Errorf("no node that responded has key %q, but %s did not respond and may have it; try again later", announce.Clip(fingerprint), joinNames(absent))
 	}
-	if found.Fingerprint == "" || len(fingerprint) < 4 {
-		return found, fmt.Errorf("cannot find key %q on any node: expected a fingerprint from \"jetway gossip keys list\"", announce.Clip(fingerprint))
+	if len(fingerprint) < 4 {
+		return found, fmt.Errorf("cannot find key %q: expected a fingerprint from \"jetway gossip keys list\"", fingerprint)
+	}
+	if found.Fingerprint == "" {
+		return found, fmt.Errorf("cannot find key %q on any node, so it is removed or was never installed; \"jetway gossip keys list\" shows the keys", announce.Clip(fingerprint))
 	}
 	return found, nil
 }
