@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/serf/serf"
 )
 
@@ -55,18 +54,25 @@ func TestNoReplayOfKeyChanges(t *testing.T) {
 	}, false)
 }
 
-// TestBacklogOfKeyChanges: after a standstill, a node drops those that have waited, and no other queries.
-func TestBacklogOfKeyChanges(t *testing.T) {
-	for name, isChange := range map[string]bool{"_serf_use-key": true, "_serf_install-key": true, "_serf_remove-key": true, listKeysQuery: false} {
-		var query []byte
-		codec.NewEncoderBytes(&query, &codec.MsgpackHandle{}).MustEncode(struct{ Name string }{name})
-		for _, has := range []bool{true, false} {
-			o := keyOrder{since: new(queryTime), hasBacklog: func() bool { return has }}
-			if got := o.isOutdated(append([]byte{queryType}, query...)); got != (isChange && has) {
-				t.Errorf("%s, with a backlog: %t; outdated: %t", name, has, got)
-			}
+// TestKeyChangesAfterStandstill: a node drops those that can have waited. It begins its own only afterwards, or it would be alone with them.
+func TestKeyChangesAfterStandstill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // Serf's last timers end
+		n, file := &network{nodes: map[string]*wire{}}, writeKey(t, keyFileOf("A"), 0o600)
+		lb := startGossipIn(t, n, "lb", Config{KeyFile: file})
+		frozen := startGossipIn(t, n, "frozen", Config{KeyFile: file, Join: []string{lb.addr}})
+		time.Sleep(10 * time.Second)
+		hasBacklog := &n.node(frozen.addr).hasBacklog
+		hasBacklog.Store(true)
+		report, err := lb.ManageKeys(t.Context(), "install", keyFileOf("B"), "", false)
+		if got := lettersOf(frozen.serf.keys); err == nil || len(report.Unresponsive) > 0 || got != "A" {
+			t.Errorf("it has %s; silent: %v, error: %v", got, report.Unresponsive, err)
 		}
-	}
+		time.AfterFunc(5*time.Second, func() { hasBacklog.Store(false) })
+		if _, err := frozen.ManageKeys(t.Context(), "install", keyFileOf("C"), "", false); err != nil || lettersOf(lb.serf.keys) != "ABC" {
+			t.Errorf("the other node has %s: %v", lettersOf(lb.serf.keys), err)
+		}
+	})
 }
 
 // TestNodeMissesOnlyTheChange: it responds to the questions before and after it, with its former key.

@@ -34,6 +34,7 @@ type wire struct {
 	once    sync.Once
 	deaf    atomic.Bool // packets to it are lost; connections work
 
+	hasBacklog atomic.Bool                 // its node has just had a standstill
 	deafIf     atomic.Pointer[func() bool] // decides this for each packet
 	replyDelay atomic.Int64                // how much later the first response on a connection to it arrives, in nanoseconds
 }
@@ -61,7 +62,7 @@ func (n *network) attach(p *serfRunner) string {
 		packets: make(chan *memberlist.Packet, 256), // about what a socket holds
 		streams: make(chan net.Conn)}
 	n.nodes[w.address()] = w
-	p.settings.transport = w
+	p.settings.transport, p.hasBacklog = w, w.hasBacklog.Load
 	p.settings.intervalFactor = n.slower
 	p.settings.loopbackOnly = n.fast
 	return w.address()

@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/serf/serf"
 
 	"jetway/discovery/announce"
+	"jetway/internal/loop"
 )
 
 // KeyUse is a gossip key and the number of nodes that have it.
@@ -94,14 +96,14 @@ func (g *Gossip) removeKey(ctx context.Context, fingerprint string, force bool) 
 		case err != nil:
 			return nil, err
 		case key.UsedByThisNode || key.Encrypting > 0:
-			return nil, fmt.Errorf("%d nodes encrypt with key %s; nothing was changed; make the nodes use another key first", max(1, key.Encrypting), key.Fingerprint)
+			return nil, fmt.Errorf("%d of %d nodes encrypt with key %s; nothing was changed; make the nodes use another key first", max(1, key.Encrypting), before.Nodes, key.Fingerprint)
 		case len(before.Unresponsive) > 0 && !force:
 			return nil, fmt.Errorf("%s did not respond and may encrypt with key %s; nothing was changed; try again, or use --force", joinNames(before.Unresponsive), key.Fingerprint)
 		}
 		return m.RemoveKey(before.encoded[key.Fingerprint])
 	}, func(after KeyReport) error {
 		if key, err := after.find(fingerprint); err == nil {
-			return fmt.Errorf("%d nodes still have key %s; remove it again", key.Nodes, key.Fingerprint)
+			return fmt.Errorf("key %s is still at %d of %d nodes; remove it again", key.Fingerprint, key.Nodes, after.Nodes)
 		}
 		return after.errorIfSilent(force, "may still have the key")
 	})
@@ -112,6 +114,11 @@ func (g *Gossip) removeKey(ctx context.Context, fingerprint string, force bool) 
 func (p *serfRunner) changeKeys(ctx context.Context, step keyChange, change func(*serf.KeyManager, KeyReport) (*serf.KeyResponse, error), check func(KeyReport) error) (KeyReport, error) {
 	p.rotationMu.Lock()
 	defer p.rotationMu.Unlock()
+	for p.hasBacklog() { // keyOrder would let only this node take the step
+		if !loop.Pause(ctx, backlogPoll) {
+			return KeyReport{}, ctx.Err()
+		}
+	}
 	before, err := p.queryKeys(ctx)
 	if err != nil {
 		return before, err
@@ -172,7 +179,7 @@ func (r *KeyReport) errorIfMissing(fingerprint, then string) error {
 		return fmt.Errorf("no node has key %s: %s", fingerprint, then)
 	}
 	if without := slices.Concat(key.MissingOn, r.Unresponsive); len(without) > 0 {
-		return fmt.Errorf("%s do not have key %s or did not respond: %s", joinNames(without), fingerprint, then)
+		return fmt.Errorf("%s did not confirm having key %s: %s", joinNames(without), fingerprint, then)
 	}
 	return nil
 }
@@ -205,6 +212,7 @@ type nodeKeys struct {
 const (
 	listKeysQuery   = serf.InternalQueryPrefix + "list-keys"
 	keyResponseType = 8 // Serf's messageKeyResponseType
+	backlogPoll     = 100 * time.Millisecond
 	keyQueryRounds  = 3 // responses are single packets and can get lost
 )
 

@@ -30,7 +30,7 @@ func (p *serfRunner) start(tags map[string]string) (*serf.Serf, error) {
 	if err != nil {
 		return nil, err
 	}
-	hook := &mergeHook{Transport: transport, config: conf.MemberlistConfig, order: keyOrder{since: &p.keyChangesSince, hasBacklog: p.stalls.standstill.HasBacklog}}
+	hook := &mergeHook{Transport: transport, config: conf.MemberlistConfig, order: keyOrder{since: &p.keyChangesSince, hasBacklog: p.hasBacklog}}
 	conf.MemberlistConfig.Transport = hook
 	s, err := serf.Create(conf)
 	if err != nil {

@@ -71,6 +71,7 @@ type serfRunner struct {
 	keyChangesSince  queryTime                 // see keyOrder
 	nodes            *nodeCache
 	stalls           stallDetector
+	hasBacklog       func() bool      // that of stalls; tests replace it
 	refreshRequested chan struct{}    // capacity 1: the list of nodes may have changed
 	joinRequested    chan struct{}    // capacity 1: seeds has changed
 	pruned           chan serf.Member // nodes that have left, and that Serf lists no more
@@ -111,6 +112,7 @@ func newSerfRunner(s gossipSettings, name string, log zerolog.Logger) *serfRunne
 		pruned:           make(chan serf.Member, prunedMax),
 		refreshRequested: make(chan struct{}, 1), joinRequested: make(chan struct{}, 1), started: make(chan struct{}), ended: make(chan struct{}),
 	}
+	p.hasBacklog = p.stalls.standstill.HasBacklog
 	p.seeds.Store(&s.Join)
 	return p
 }
