@@ -39,6 +39,8 @@ func TestCheckPostgres(t *testing.T) {
 	f("password='s3cret", "quote")
 	f("sslpassword=s3cret", "sslpassword")
 	f("postgres://u:s3cret@db?channel_binding=require", "channel_binding")
+	f("postgres://u:s3cret@db?ssl=verify-full", "sslmode")
+	f("postgres://u:s3cret@db?requiressl=true", "sslmode")
 	f("password=s3cret sslmode=yes", "sslmode")
 	f("host=a,b,c port=1,2", "2 port numbers to 3 hosts")
 	f("host=db;user=v;password=s3cret", "other settings")

@@ -221,7 +221,7 @@ func (s settings) takeThoseOfLibpq() error {
 	if s["requiressl"] == "1" || s["ssl"] == "true" {
 		s["sslmode"] = cmp.Or(s["sslmode"], "require")
 	}
-	for _, key := range []string{"requiressl", "ssl", "sslcompression", "gsslib", "gssdelegation", "client_encoding"} {
+	for _, key := range []string{"sslcompression", "gsslib", "gssdelegation", "client_encoding"} {
 		delete(s, key)
 	}
 	// lib/pq works with only one value of these, and would refuse variables that are meant for psql.
@@ -237,6 +237,8 @@ func (s settings) takeThoseOfLibpq() error {
 		"require_auth":        {"", verify},
 		"requirepeer":         {"", "a DSN without it"},
 		"gssencmode":          {"prefer disable", "sslmode=verify-full"},
+		"ssl":                 {"true false 0", "sslmode, such as sslmode=verify-full"},
+		"requiressl":          {"1 0", "sslmode, such as sslmode=verify-full"},
 		"sslcertmode":         {"allow", "a DSN without it"},
 		"sslpassword":         {"", "an sslkey that is not encrypted"},
 		"sslcrl":              {"", "a DSN without it"},
