@@ -113,7 +113,8 @@ type Config struct {
 	// unknown; none: there is no super tenant; if missing, carbon.super has the limits of a tenant, and `unknown: refuse`
 	// makes it a name like any other
 	Super string `key:"super,optional" is:"super tenant" missing:"carbon.super"`
-	// requests of tenants that are not in the directory: default: to the domain with range `*`; refuse: 403. Use refuse if your application finds the tenant itself, because it can make a valid name of an invalid one
+	// requests of tenants that are not in the directory: default: to the domain with range `*`; refuse: 403. Use refuse if your application finds the tenant itself, because it can make a valid name of an invalid one.
+	// A request in which `identify` finds no name is not refused, and `jetway check` does not warn of a `host` there that no service has
 	RefuseUnknown bool `key:"unknown" words:"default,refuse"`
 	// all requests without a known tenant [share](sharing.md) a busy cluster like one tenant with this weight
 	UnknownWeight int `key:"unknown_weight" default:"1" min:"1" max:"1000"`

@@ -50,7 +50,7 @@ neither a cost, nor a quota that limits.dry_run lets a request exceed.
 The running Jetway decides as for a real request. With --offline the decision
 uses only the configuration file: it knows only static members and does not
 check their health, so it can mark another one than balance would choose.
-It still queries the tenant directory.`,
+It still queries the tenant directory. If that is the store, orders count too.`,
 		Example: `  jetway explain GET http://as.example.com/t/acme.com/cart
   jetway explain GET https://as.example.com/ --cookie JSESSIONID=5F2A -H "Accept: text/html"
   jetway explain GET https://api.example.com/ -H "Authorization: Bearer $TOKEN"

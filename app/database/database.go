@@ -25,7 +25,8 @@ import (
 // Config is the section store of loadbalancer.conf.
 type Config struct {
 	// a connection string as for psql, such as `postgres://jetway@db/jetway`; Jetway never shows it. Give PgBouncer transaction mode: in session
-	// mode, its PAUSE waits for Jetway, and with a full pool a stop can end with exit code 1
+	// mode, its PAUSE waits for Jetway, and with a full pool a stop can end with exit code 1. Unlike psql, Jetway needs the server's name in the `subjectAltName` of its certificate,
+	// a password without characters that Unicode normalizes, such as `²`, and no variable `PGGSSENCMODE` or `PGCHANNELBINDING`. `jetway check` misses a missing `sslrootcert`
 	DSN string `key:"dsn" is:"secret"`
 	// a file with the connection string, instead of dsn
 	DSNFile string `key:"dsn_file,optional" is:"file" check:"any"`

@@ -388,7 +388,7 @@ func (v *Visit) Explain() (lines []string) {
 	} else if _, text := v.why.describe(); text != "" {
 		return append(lines, "the response will not be stored: "+text)
 	}
-	return append(lines, "it has no response for this request, and has seen none with these headers in the last two minutes; a browser with other headers, such as Accept, can still get one")
+	return append(lines, "it has no response for this request, and has seen none with these headers in the last two minutes, apart from errors of members and ranges; a browser with other headers, such as Accept, can still get one")
 }
 
 // keptMax is the size of the largest buffer that a Visit keeps for the next request.

@@ -57,7 +57,7 @@ type SQL struct {
 	Driver Driver `key:"driver,required" words:"postgres,mysql,sqlite"`
 	// address of the database in the format of its driver; if it comes from an environment variable, such as
 	// `${TENANTS_DSN}`, Jetway never shows it. Of several hosts, an earlier one is used again about a minute after its return; Jetway does not leave one that lags or denies a query,
-	// and uses the server's default isolation level
+	// and uses the server's default isolation level. With PostgreSQL, the limits of `store.dsn` hold
 	DSN string `key:"dsn" is:"secret"`
 	// a file with the DSN, instead of dsn
 	DSNFile string `key:"dsn_file,optional" is:"file" check:"any"` // read by package config
