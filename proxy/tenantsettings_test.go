@@ -317,6 +317,17 @@ func TestNoBillBeforeLogin(t *testing.T) {
 	f("cors: [https://a.test]", preflight, "status 204", "acme")
 }
 
+// TestNoBillForRefusedPlanRule: the path turns out to be ambiguous only with the tenant's plan, before any login.
+func TestNoBillForRefusedPlanRule(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, plans: {free: {}}", tenantsFile: "name,id,plan\nacme,1,free\n",
+		services: `app: {hosts: ["*.app.test"], basic_auth: users, domains: {web: {}}, rules: [{path_prefix: /export, plans: [free], respond: 402}]}`})
+	s.want("GET acme.app.test/export%2Fx", "status 400")
+	if bill := s.bills()[""]; bill.Requests() != 1 {
+		t.Errorf("nobody pays for %d requests, want 1", bill.Requests())
+	}
+}
+
 func TestPolicyPromisesNoMoreThanRate(t *testing.T) {
 	t.Parallel()
 	for rate, want := range map[string]string{"0.7": "q=1;w=2", "3": "q=3;w=1", "7": "q=7;w=1", "100, tenant_burst: 140": "q=140;w=2"} {

@@ -79,6 +79,7 @@ func (x *exchange) findDomain() (f fault) {
 	var held heldAs
 	for heldSince := (time.Time{}); ; {
 		if f = x.route(); f != noFault {
+			r.counted.keptOut = true // it can know the tenant, but no guard has seen the client
 			return f
 		}
 		if f = x.checkClient(); f != noFault {
@@ -150,7 +151,7 @@ func (x *exchange) refuseBeforeHold() fault {
 	if f := x.filterRouted(); f == noFault || f == clientGone || r.reply.Status < 500 {
 		return f
 	}
-	r.reply, r.counted.keptOut = nil, false
+	r.reply = nil // it stays kept out until it is routed again
 	return noFault
 }
 
