@@ -126,6 +126,8 @@ func verifyMember(s tls.ConnectionState, roots *x509.CertPool, names ...string) 
 	for _, o.DNSName = range names {
 		if _, err = s.PeerCertificates[0].Verify(o); err == nil {
 			return nil
+		} else if _, ofName := errors.AsType[x509.HostnameError](err); !ofName { // another name would only hide the cause
+			break
 		}
 	}
 	return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -235,5 +236,14 @@ func TestHostAsSNI(t *testing.T) {
 			pool.closeExpired(time.Now().Add(idleTimeoutDefault))
 			pool.eachHostPool(func(own *endpointPool) { t.Errorf("%s still has a pool", own.tls.host) })
 		}
+	}
+}
+
+// TestCauseOfUntrustedMember: a further name, which the certificate lacks, does not hide it.
+func TestCauseOfUntrustedMember(t *testing.T) {
+	cert, _, _ := harness.Certificate(t, "a.test")
+	err := verifyMember(tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}}, x509.NewCertPool(), "a.test", "b.test")
+	if _, is := errors.AsType[x509.UnknownAuthorityError](err); !is {
+		t.Error(err)
 	}
 }
