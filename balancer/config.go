@@ -76,7 +76,7 @@ type ClusterConfig struct {
 	// A stream that the only member refuses is sent again for up to a minute, whatever `retry` says. Jetway adds no gRPC status to a response that ends without one, and drops metadata called `expect` or `trailer`. All cookies go in one field, which nginx refuses above 8 KiB; the client gets 502. With `h2`, an early response of a megabyte stalls a client that reads only after its upload
 	MemberProtocol MemberProtocol `key:"member_protocol" words:"http/1.1,h2" default:"http/1.1"`
 	// TLS between Jetway and members; this does not switch it on, see `member_scheme`; a `unix:` member gets it only with `member_scheme: https`. A new certificate counts at once, even if it is not valid yet.
-	// Services that share a domain share its health, so a wrong CA in one ejects members for all
+	// Services that share a domain share its health, so a wrong CA in one ejects members for all. Keys of RSA-PSS or Ed448, and ciphers with CBC and SHA-384, do not work
 	MemberTLS MemberTLS `key:"member_tls"`
 	// false: each request gets a new connection to its member, so that no POST is lost when a member closes idle ones, as in its reload; only for http/1.1.
 	// Apache does not tell Jetway when it closes them. Drain Puma, gunicorn and uvicorn before you stop them, because they lose the connections that arrive meanwhile.
@@ -172,7 +172,8 @@ type MemberTLS struct {
 	// PEM private key of this certificate
 	KeyFile string `key:"key_file" is:"file" check:"any"`
 	// the server name that Jetway sends; member: server_name; host: the host of the request, as virtual hosts of Apache
-	// need it; the certificate can then be for either name, and TCP checks do not verify it
+	// need it; the certificate can then be for either name, and TCP checks do not verify it. When an authority of a renewed chain
+	// expires, one request for each host can get 502
 	HostAsSNI bool                       `key:"sni" words:"member,host"`
 	Texts     unique.Handle[MemberTexts] // zero: none
 	Site      bool                       // the members are load balancers of another site, and CAFile has the shared key

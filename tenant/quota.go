@@ -7,9 +7,10 @@ import (
 
 // Quota limits what a tenant uses in a day or a month, on all peers together.
 type Quota struct {
-	// requests that Jetway has not refused; those with `respond` count, whatever their status; 0: no limit
+	// requests that Jetway has not refused; those with `respond` count, whatever their status. Running ones count too, so `Retry-After` can be too long
+	// if Jetway then refuses them; 0: no limit
 	Requests int `key:"requests" max:"1000000000000"`
-	// bytes from and to clients; 0B: no limit
+	// bytes from and to clients, without the framing of chunks in uploads; 0B: no limit
 	Bytes int64 `key:"bytes" is:"size"`
 	// time at members, see [what counts](usage.md#what-counts); 0s: no limit
 	MemberTime  time.Duration `key:"member_time"`

@@ -18,7 +18,7 @@ type Admin struct {
 	admin.Config `key:",inline"`
 	// a file or named pipe, `-` for standard output, for all state changes and actions of operators, one JSON object per
 	// line; SIGUSR1 opens it again. Edits of a tenants file other than deletions show only as reloads, and each call of an import names up to 100 changed tenants. A crash can lose the last
-	// lines, and one over 32 KiB lacks its longest fields. Only `jetway status` and the log tell of lost lines. A failed upgrade can leave a reload there that never took effect.
+	// lines, and one over 32 KiB lacks its longest fields. Only `jetway status` and the log tell of lost lines. A failed upgrade can leave a reload there that never took effect. If lines are lost at a stop, its exit code is 1.
 	// On standard output, a full disk can leave a cut one, as in the access log. A secret that you give in place of a tenant's name is logged. A call that changes nothing can be listed as a change, and some changes name their operator only in the line of the request
 	AuditLog string `key:"audit_log" is:"file" check:"log"`
 }

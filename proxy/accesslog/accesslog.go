@@ -25,7 +25,9 @@ const (
 // Config says which requests are logged, and where.
 type Config struct {
 	// a file or named pipe, `-` for standard output; empty: no access log; SIGUSR1 opens it again, or makes a file if the pipe is gone.
-	// While nobody reads standard output, a new path waits. A pipe loses its unread lines at a stop or with another path, can mix lines over 4 KiB with those of other writers, and needs SIGUSR1 if it was replaced while full. After a rotation, the last 200 ms still go to the old file, where rsyslog can miss them
+	// While nobody reads standard output, a new path waits. A pipe loses its unread lines at a stop or with another path, can mix lines over 4 KiB with those of other writers, and needs SIGUSR1 if it was replaced while full. After a rotation, the last 200 ms still go to the old file, where rsyslog can miss them.
+	// So do the lines of a process that an upgrade has replaced, unless it gets the signal too. Write `-`, not `/dev/stdout`, which hides that its reader is gone.
+	// A response from the cache or `respond` that is cut off has no `reason` for that, and a 431 can have a wrong `bytes_in` or no `proto`
 	Path string `key:"path" is:"file" check:"log"`
 	// json: one object per line, times in seconds; text: like the Common Log Format with more fields, times in
 	// milliseconds; `t_connect` and `t_response` are of the last attempt, and 0 if that did not get so far

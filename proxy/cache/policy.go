@@ -17,7 +17,7 @@ type Options struct {
 	// The `Age` of a response, and an old `Date`, shorten it
 	TTL time.Duration `key:"ttl"`
 	// how long after its time a response is still served while Jetway fetches a new one, if the member does not say.
-	// Without `stale_if_error`, an error with `max-age` then replaces it
+	// Without `stale_if_error`, an error with `max-age` then replaces it. The time of that fetch is in no bill and no quota
 	StaleWhileRevalidate time.Duration `key:"stale_while_revalidate"`
 	// the same while members fail.
 	// Requests that waited for an equal one then try the member themselves. Only a GET notices that a page is gone. In an elastic domain without members, a request first waits for one, and a hit starts one

@@ -66,7 +66,7 @@ type Config struct {
 	// It drops a `?` that nothing follows, and also redirects the ACME challenges of members. `jetway check` finds no loops
 	Redirect *Redirect `key:"redirect_to" short:"url" whole:"respond"`
 	// Jetway sends a [fixed response](routing.md#fixed-responses); a single value is the `status`.
-	// Its requests count as load, and so wake an empty elastic cluster; with a 5xx they count as errors, also for alarms
+	// Its requests count as load, and so wake an empty elastic cluster; with a 5xx they count as errors, also for alarms. A bill never has them as `refused`
 	Respond *Respond `key:"respond" short:"status" whole:"redirect_to"`
 	// members get [another path or Host](routing.md#changed-paths); parameters of `Link`, such as `imagesrcset`, are not translated. A group such as `$1` keeps the
 	// suffix that affinity `route` adds to `;jsessionid=`. `explain` shows the result to any local user. It hides only a variable behind a `?` that is written in the file, if its value has 6 characters or more and no `$1`, which counts as a group

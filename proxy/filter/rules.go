@@ -44,7 +44,7 @@ type Match struct {
 	// `%2F` as a slash changes the result. In a rule that keeps clients out, it has `(?i)`, also for classes; `(?-i)` ends that. Guard an ID with `[^/]+`, because Flask also reads digits of other scripts, which `\d` lacks; an empty ID, as in `/reports//export`, passes
 	Regex string `key:"path_regex,optional" is:"regular expression"`
 	// the tenant has one of these [plans](tenant-settings.md#rules-for-plans); empty: any, or none. It never matches with `identify: []`, and a request gets 400
-	// if the rule ignores the only credential that names its tenant; `jetway check` warns of neither
+	// if the rule ignores the only credential that names its tenant; `jetway check` warns of neither, nor of a login that only these plans have
 	Plans []string `key:"plans,optional" is:"name"`
 	// the method is one of these; empty: any. Guard POST too, because Rails and others run it as the method in a form's `_method`
 	Methods []string `key:"methods,optional" is:"method"`
