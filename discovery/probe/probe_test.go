@@ -461,23 +461,11 @@ func TestMany(t *testing.T) {
 	h := standard(balancer.CheckTCP)
 	h.Interval, h.Timeout = 5*time.Second, 5*time.Second
 	s := newSite(t, h, nil)
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	go func() {
-		for {
-			c, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			c.Close()
-		}
-	}()
+	member := httptest.NewServer(http.NotFoundHandler()) // after a check that was too slow, only a response brings it back
+	defer member.Close()
 	var list []balancer.Member
 	for i := range 600 {
-		m := at(t, ln.Addr().String())
+		m := at(t, member.URL)
 		m.ID = fmt.Sprint(i)
 		list = append(list, m)
 	}
