@@ -27,8 +27,9 @@ keys of all nodes: every Jetway, every "jetway member" and every Serf agent.
 
 Each step checks the result on every node. Run them all at one load balancer:
 simultaneous steps at two can split the pool. First check that "list" counts all
-your nodes: it misses those that have left, or that were down when this Jetway
-started. A step can fail for 10 seconds after another node was frozen; repeat it.
+your nodes: it misses those that have left, or that were down at the last start or
+upgrade of this Jetway. A step can fail for 10 seconds after another node was
+frozen; repeat it.
 
 Then replace the old key by the new one in the key files, because nodes read them
 when they start. Jetway and "jetway member" with a state_dir remember the new key; a Serf
