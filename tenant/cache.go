@@ -26,7 +26,8 @@ type CacheConfig struct {
 	Entries int `key:"entries" default:"1000000" min:"1000" max:"100000000"`
 	// largest number of lookups at the same time; it must fit into the listen backlog of an HTTP service, which is 5 for Python's http.server
 	Concurrency int `key:"concurrency" default:"16" min:"1" max:"1000"`
-	// largest number of lookups of new names per second; 0: no limit
+	// largest number of lookups of new names per second; 0: no limit. A directory that is down gets one per second, and other new names get 503 until that
+	// succeeds. Without requests, as on a standby, Jetway tries every 30 s
 	Rate int `key:"rate" default:"1000" max:"1000000"` // refreshes are not included
 }
 

@@ -108,19 +108,32 @@ func (d *day) accessLogs() map[string]logLine {
 // paused.
 const stallEffect = 5 * time.Second
 
-// stalls returns when a guard got no response from its load balancer and gave
-// up the address, because this machine was paused.
-func (d *day) stalls() (all []fault) {
+// idleRetry is how long a load balancer without lookups can take the directory for down after its return.
+const idleRetry = 30 * time.Second
+
+// faultsInLogs returns when a guard got no response from its load balancer and gave up the address, because this machine
+// was paused. It also returns the first lookup of a standby that has missed the directory's return, during which others fail.
+func (d *day) faultsInLogs() (all []fault) {
 	for _, h := range d.w.hosts {
 		for _, p := range h.guards {
 			for line := range strings.Lines(p.text()) {
 				var l struct {
-					Time            time.Time
-					Message, Reason string
+					Time                  time.Time
+					Code, Message, Reason string
 				}
-				if json.Unmarshal([]byte(line), &l) == nil && l.Message == "not ready to hold the virtual address" && strings.Contains(l.Reason, "deadline") {
+				hasMissed := func(f fault) bool {
+					return f.kind == "directory" && l.Time.After(f.until) && l.Time.Before(f.until.Add(idleRetry))
+				}
+				tookOver := func(f fault) bool {
+					return f.kind == "balancer" && l.Time.After(f.from) && l.Time.Before(f.until.Add(directoryRetry))
+				}
+				switch {
+				case json.Unmarshal([]byte(line), &l) != nil:
+				case l.Message == "not ready to hold the virtual address" && strings.Contains(l.Reason, "deadline"):
 					d.t.Logf("%6.1f s  %s did not respond to guard: %s", l.Time.Sub(d.began).Seconds(), h.name, l.Reason)
 					all = append(all, fault{"stall", h.name, l.Time.Add(-time.Second), l.Time.Add(3 * time.Second)})
+				case l.Code == "directory_back" && slices.ContainsFunc(d.faults, hasMissed) && slices.ContainsFunc(d.faults, tookOver):
+					all = append(all, fault{"directory", h.name, l.Time.Add(-directoryRetry), l.Time})
 				}
 			}
 		}
@@ -131,7 +144,7 @@ func (d *day) stalls() (all []fault) {
 // judge checks the results of all requests. The test fails for each one that
 // failed without a good reason.
 func (d *day) judge() {
-	logs, faults := d.accessLogs(), append(d.faults, d.stalls()...)
+	logs, faults := d.accessLogs(), append(d.faults, d.faultsInLogs()...)
 	failed, unexplained := 0, 0
 	reasons := map[string]int{}
 	slices.SortFunc(d.all, func(a, b *sent) int { return cmp.Compare(b.took(), a.took()) })

@@ -50,6 +50,10 @@ func (m *dayMember) serve(rw http.ResponseWriter, r *http.Request, life string) 
 			session = c.Value
 		} else {
 			session = life + id
+			var visitor int
+			if _, err := fmt.Sscanf(id, "r%d-", &visitor); err == nil { // after lost packets, the response can need seconds
+				m.d.home(visitor, m.name)
+			}
 			http.SetCookie(rw, &http.Cookie{Name: "JSESSIONID", Value: session, Path: "/"})
 		}
 	}
