@@ -186,40 +186,34 @@ func TestStandstill(t *testing.T) {
 // keeps the connection open.
 func TestWholeResponse(t *testing.T) {
 	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
 	f := func(kind balancer.CheckType, keepsOpen bool) {
 		t.Helper()
-		result := make(chan error, 1)
-		go func() {
-			c, err := ln.Accept()
-			if err == nil {
-				defer c.Close()
-				c.Read(make([]byte, 4<<10))
-				io.WriteString(c, "HTTP/1.0 200 OK\r\n\r\n"+strings.Repeat("x", 32<<10))
-				if !keepsOpen {
-					c.(*net.TCPConn).CloseWrite()
+		synctest.Test(t, func(t *testing.T) {
+			const delay = time.Millisecond
+			member, own := net.Pipe() // a write to it fails unless all is read
+			result := make(chan error, 1)
+			go func() {
+				defer member.Close()
+				member.Read(make([]byte, 4<<10))
+				time.Sleep(delay)
+				_, err := io.WriteString(member, "HTTP/1.0 200 OK\r\n\r\n"+strings.Repeat("x", 32<<10))
+				if keepsOpen {
+					io.Copy(io.Discard, member)
 				}
-				_, err = io.Copy(io.Discard, c)
+				result <- err
+			}()
+			p := New(Options{ReadResponse: proxy.ReadResponse, Dial: func(context.Context, *balancer.Endpoint) (net.Conn, error) { return own, nil }}, zerolog.Nop())
+			h := standard(kind)
+			h.Timeout = time.Minute
+			began := time.Now()
+			r, _ := p.probe(t.Context(), &job{}, &balancer.CheckTarget{Endpoint: &balancer.Endpoint{Address: "127.0.0.1:1"}, Health: h}, true)
+			if err := <-result; err != nil || r.Err != nil {
+				t.Errorf("check %v: %v; the member cannot send its response: %v", kind, r.Err, err)
 			}
-			result <- err
-		}()
-		p := New(Options{ReadResponse: proxy.ReadResponse, Dial: func(ctx context.Context, e *balancer.Endpoint) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", e.Address)
-		}}, zerolog.Nop())
-		h := standard(kind)
-		h.Timeout = time.Minute
-		began := time.Now()
-		r, _ := p.probe(t.Context(), &job{}, &balancer.CheckTarget{Endpoint: &balancer.Endpoint{Address: ln.Addr().String()}, Health: h}, true)
-		if err := <-result; err != nil || r.Err != nil {
-			t.Errorf("check %v: %v; the member gets %v, want the end of the connection", kind, r.Err, err)
-		}
-		if rest := time.Since(began) - r.Took; r.Took == 0 || keepsOpen && rest < restTimeout {
-			t.Errorf("check %v took %v, and then %v", kind, r.Took, rest)
-		}
+			if rest := time.Since(began) - r.Took; r.Took != delay || keepsOpen && rest != restTimeout {
+				t.Errorf("check %v took %v, and then %v", kind, r.Took, rest)
+			}
+		})
 	}
 	f(balancer.CheckTCP, false)
 	f(balancer.CheckHTTP, false)
