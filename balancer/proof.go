@@ -8,6 +8,14 @@ import "time"
 // send such a request, so it must not use up what the tenant has.
 func (d *RoutingDecision) IsOnlyNamed() bool { return d.onlyNamed }
 
+// ConfirmTenant notes that a login has proved the tenant after routing had found it by its name.
+func (d *RoutingDecision) ConfirmTenant() { d.onlyNamed = false }
+
+// MissesGuards reports whether a request has no cluster, although one that it could have had may keep clients out.
+func (d *RoutingDecision) MissesGuards(rule *Rule) bool {
+	return d.Cluster == nil && (d.Host.hasGuard || d.Host.restricted || rule != nil && (rule.SubDomain != "" || rule.Domain != "" || rule.Split != nil))
+}
+
 // allowance returns the name under which the limits of its tenant count a request.
 func (d *RoutingDecision) allowance() string {
 	if d.onlyNamed {

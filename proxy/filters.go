@@ -152,11 +152,16 @@ func (x *exchange) filterEarly() fault {
 // filterRouted runs the filters that need the tenant, but come before maintenance and limits.
 func (x *exchange) filterRouted() fault {
 	r := &x.request
-	if !r.filters.IsActive() || x.routed == unknownHost {
+	if x.routed == unknownHost {
 		return noFault
 	}
-	r.reply = r.filters.RunRouted()
-	r.counted.keptOut = r.reply != nil && (r.reply.Reason != "" || r.filters.HasLogin()) // a preflight has passed no login
+	r.counted.keptOut = r.decision.MissesGuards(r.routing.Rule) && !(r.filters.IsActive() && r.filters.HasLogin())
+	if !r.filters.IsActive() {
+		return noFault
+	}
+	if r.reply = r.filters.RunRouted(); r.reply != nil && (r.reply.Reason != "" || r.filters.HasLogin()) { // a preflight has passed no login
+		r.counted.keptOut = true
+	}
 	if r.filters.HasLogin() && r.afterLogin() == clientGone {
 		return clientGone
 	}

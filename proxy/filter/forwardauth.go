@@ -35,8 +35,8 @@ type ForwardAuth struct {
 	CAFile string `key:"ca_file,optional" is:"file" check:"certificates" missing:"the system's CAs"`
 	// headers of its response that members get; Jetway always removes the client's headers with these names. Several lines of one header become one, with commas
 	Headers []string `key:"headers,optional" is:"name"`
-	// header of its response that names the tenant; unlike in a token, the group `/acme` is not `acme`. If a rule leads to the sub-domain with this login, set it on the rule:
-	// otherwise it proves no tenant, so beside keys or tokens these requests are in no bill and no quota
+	// header of its response that names the tenant; unlike in a token, the group `/acme` is not `acme`. If a rule leads to the sub-domain with this login, the request must name
+	// that tenant too, unless the login is set on the rule
 	TenantHeader string `key:"tenant_header,optional" is:"header field"`
 	// where browsers are sent after a 401, such as `/oauth2/start?rd={url}`; `{url}` is the address that they wanted. At an own host whose target has a path, the login service must be below that path too.
 	// A page that a service worker fetches with options of its own counts as the call of a script, and gets 401
@@ -193,6 +193,8 @@ func (a *forwardAuth) check(x *Exchange, early bool) *Reply {
 		}
 	case v.tenant != named:
 		return &Reply{Status: 400, Reason: "ambiguous_tenant", Text: "The login is of another tenant than the request."}
+	default:
+		x.Route.ConfirmTenant()
 	}
 	if x.login.passed = true; len(v.values) > 0 && x.login.user == "" {
 		x.login.user = v.values[0]
