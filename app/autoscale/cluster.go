@@ -307,6 +307,7 @@ func (c *cluster) assignJoined() (complete []*PendingStart, changed bool) {
 			}
 		}
 	}
+	changed = c.spareLateMembers(credited) || changed
 	c.saved.Starts = slices.DeleteFunc(c.saved.Starts, func(s *PendingStart) bool {
 		if s.missing() > 0 || s.callInProgress {
 			return false
@@ -316,6 +317,29 @@ func (c *cluster) assignJoined() (complete []*PendingStart, changed bool) {
 	})
 	c.input.Booting = c.booting()
 	return complete, changed
+}
+
+// spareLateMembers adds new members to the open stops of failed starts, because they serve, and so must not end without a drain.
+// credited has those that count for a start.
+func (c *cluster) spareLateMembers(credited map[string]bool) (changed bool) {
+	for _, st := range c.saved.Stops {
+		if st.Member != "" || st.Order == nil {
+			continue
+		}
+		for i := range c.members {
+			m, o := &c.members[i], *st.Order
+			if m.Static || slices.Contains(o.Joined, m.ID) || len(o.Members) > 0 && !slices.Contains(o.Members, m.ID) {
+				continue
+			}
+			if o.Count > 0 && (!credited[m.ID] || len(o.Members) > 0) {
+				credited[m.ID] = true
+				o.Count--
+			}
+			o.Joined = append(slices.Clip(o.Joined), m.ID) // a call of the driver can be reading the old order
+			st.Order, changed = new(o), true
+		}
+	}
+	return changed
 }
 
 // scaleDownCandidates returns the members that can be stopped: first those with the fewest

@@ -3,6 +3,7 @@ package autoscale
 import (
 	"context"
 	"io"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -74,4 +75,37 @@ func TestSlowStopSparesNextMemberWithID(t *testing.T) {
 			t.Errorf("starts: %+v", r.starts())
 		}
 	})
+}
+
+// TestSlowStopSparesLateMember: a member joins after its start has failed, and before the driver takes the stop of the rest.
+func TestSlowStopSparesLateMember(t *testing.T) {
+	for _, namesMembers := range []bool{false, true} {
+		inRig(t, func(r *rig) {
+			r.start = func(context.Context, driver.Order) ([]string, error) {
+				if len(r.starts()) > 1 {
+					return nil, io.ErrUnexpectedEOF
+				}
+				time.AfterFunc(90*time.Second, func() {
+					r.world.mu.Lock()
+					defer r.world.mu.Unlock()
+					r.members = append(r.members, MemberLoad{ID: "late", State: "up"})
+				})
+				return map[bool][]string{true: {"late", "never"}}[namesMembers], nil
+			}
+			var taken atomic.Pointer[driver.Order]
+			r.stop = func(_ context.Context, o driver.Order) error {
+				if time.Since(r.begun) < time.Hour {
+					return driver.ErrUnconfirmed
+				}
+				taken.Store(&o)
+				return nil
+			}
+			r.settings.Min = 2
+			r.run()
+			r.want(r.after(70*time.Minute), "1 up, 0 draining")
+			if o := taken.Load(); o == nil || o.Count != 1 || !slices.Equal(o.Joined, []string{"late"}) {
+				t.Errorf("the driver takes %+v", o)
+			}
+		})
+	}
 }

@@ -19,6 +19,9 @@ import (
 // stopped. A request that was assigned to it just before is counted by then.
 const idleBeforeStop = time.Second
 
+// unconfirmedStopMax is how long a stop of what is no member is repeated, if the driver neither confirms nor refuses it.
+const unconfirmedStopMax = 24 * time.Hour
+
 // drainMembersLocked starts to drain n members.
 func (s *Scaler) drainMembersLocked(c *cluster, now time.Time, n int) {
 	above := c.input.Ready + c.booting() - c.settings.Max
@@ -137,6 +140,7 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 		case st.Confirmed && now.Sub(st.OrderedAt) > c.settings.StartupDelay:
 			s.retryStopLocked(c, now, st)
 		case st.Confirmed:
+		case st.Member == "" && s.fleetProblem != "": // more of its members may have joined
 		case c.isUndrained(st):
 			s.keepUndrainedLocked(c, now, st)
 		case st.Order != nil && m != nil && !m.IsFailing && st.Tries >= stopTriesMax && c.lacksMembers():
@@ -254,7 +258,7 @@ func (s *Scaler) handleStopResult(c *cluster, id string, err error) {
 		}
 		if isVisible && st.failures >= stopTriesMax {
 			s.keepMemberLocked(c, st, fmt.Sprintf("%d attempts to stop it failed; last error: %s", st.Tries, err), time.Time{})
-		} else if !isVisible && st.Tries >= 2*stopTriesMax {
+		} else if !isVisible && (st.failures >= 2*stopTriesMax || now.Sub(st.OrderedAt) > unconfirmedStopMax) {
 			s.removeStopLocked(c, st)
 			s.recordDecisionLocked(c, newResult(decisionStopFailed, "stop failed"), fmt.Sprintf("Jetway gives up after %d attempts, so a machine can go on running", st.Tries), id, zerolog.WarnLevel)
 		}

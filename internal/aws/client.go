@@ -87,7 +87,8 @@ func (e *Error) Error() string { return e.text }
 // IsTemporary reports whether AWS refused a request that may succeed later.
 func IsTemporary(err error) bool {
 	refused, ok := errors.AsType[*Error](err)
-	return ok && (refused.Status >= 500 || IsThrottled(err) || hasCode(err, "ScalingActivityInProgress", "ResourceContention"))
+	return ok && (refused.Status >= 500 || refused.Status == http.StatusRequestTimeout || IsThrottled(err) ||
+		hasCode(err, "ScalingActivityInProgress", "ResourceContention", "RequestTimeout", "RequestTimeoutException", "ExpiredToken", "ExpiredTokenException", "RequestExpired"))
 }
 
 // IsThrottled reports whether AWS refused a request because the account has sent too

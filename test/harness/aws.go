@@ -28,9 +28,10 @@ type AWS struct {
 	mu            sync.Mutex // guards what follows
 	instances     []AWSInstance
 	groups        map[string]*AWSGroup
-	problem       string // the error code of all responses; "": none
-	groupsProblem string // the same, only for Auto Scaling
-	keys          int    // how many times the role got new keys
+	problem       string          // the error code of all responses; "": none
+	groupsProblem string          // the same, only for Auto Scaling
+	lost          map[string]bool // see Lose
+	keys          int             // how many times the role got new keys
 	requests      []url.Values
 }
 
@@ -97,6 +98,13 @@ func (a *AWS) Fail(code string) {
 	a.problem = code
 }
 
+// Lose makes the next request with an action fail as a server error, before or after the action is executed.
+func (a *AWS) Lose(action string, executes bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.lost = map[string]bool{action: executes}
+}
+
 // Requests returns the forms of all requests so far.
 func (a *AWS) Requests() []url.Values {
 	a.mu.Lock()
@@ -133,7 +141,13 @@ func (a *AWS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (a *AWS) serveLocked(w http.ResponseWriter, form url.Values) {
-	switch action := form.Get("Action"); {
+	action := form.Get("Action")
+	switch executes, isLost := a.lost[action]; {
+	case isLost:
+		if a.lost = nil; executes {
+			a.serveLocked(httptest.NewRecorder(), form)
+		}
+		fail(w, http.StatusInternalServerError, "InternalFailure")
 	case action == "DescribeInstances":
 		a.describeInstancesLocked(w, form)
 	case isAutoScaling(action) && a.groupsProblem != "":

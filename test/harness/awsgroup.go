@@ -20,6 +20,7 @@ type AWSGroup struct {
 	Protected         bool        // new instances are protected from scale-in
 	Tags              map[string]string
 	Unprotected       map[string]bool // instances by ID
+	IsStuck           bool            // it starts no instance until Launch
 	launched          int
 }
 
@@ -36,6 +37,15 @@ func (a *AWS) SetGroup(name string, g AWSGroup) {
 	maps.Copy(g.Tags, tags)
 	a.groups[name] = &g
 	a.launchLocked(name, &g)
+}
+
+// Launch starts the instances that a stuck group lacks.
+func (a *AWS) Launch(name string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	g := a.groups[name]
+	g.IsStuck = false
+	a.launchLocked(name, g)
 }
 
 // Group returns the state of a group, and the IDs of its running instances.
@@ -58,7 +68,7 @@ func (a *AWS) runningLocked(group string) (running []*AWSInstance) {
 }
 
 func (a *AWS) launchLocked(name string, g *AWSGroup) {
-	for len(a.runningLocked(name))*max(g.Weight, 1) < g.Desired {
+	for !g.IsStuck && len(a.runningLocked(name))*max(g.Weight, 1) < g.Desired {
 		g.launched++
 		i := g.Template
 		i.ID, i.State, i.Tags = fmt.Sprintf("i-%s%d", name, g.launched), "running", map[string]string{AWSGroupTag: name}

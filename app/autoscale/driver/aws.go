@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,14 +30,23 @@ const (
 type awsDriver struct {
 	cfg    AWSConfig
 	client *aws.Client
-	mu     sync.Mutex // allows one order at a time, because each one depends on the size of the group
-	asked  []awsStart // the last ones; the tag of the group has only one
+	mu     sync.Mutex  // allows one order at a time, because each one depends on the size of the group
+	starts []*awsStart // the last ones, in the order in which the group had their tags
+	doubt  *awsChange  // nil: AWS has responded to the last one
 }
 
-// awsStart is the size for which an order has asked.
+// awsStart is what an order has done to the size of the group, so that a repeat does only the rest.
 type awsStart struct {
-	order string
-	size  int
+	order     string
+	isLacking bool // this process has tried it, but the size does not have it yet
+	isDone    bool
+	takenBack int // instances, after it has failed
+}
+
+// awsChange is a change of the group's size. If its response is lost, the size that the next order finds tells the result.
+type awsChange struct {
+	size int
+	note func() // records that it has happened
 }
 
 // awsGroup is an Auto Scaling group as AWS describes it.
@@ -73,18 +83,30 @@ func (d *awsDriver) Start(ctx context.Context, o Order) ([]string, error) {
 	if o.MembersMax > 0 && o.MembersMax*weight <= g.Max { // then the group has instances that are still to join, as after AWS has replaced one
 		size = min(size, g.Max)
 	}
-	if i := slices.IndexFunc(d.asked, func(s awsStart) bool { return s.order == o.ID }); i >= 0 {
-		size = d.asked[i].size
-	} else if done := g.sizeOf(o.ID); done > 0 {
-		size = done // an earlier process has sent the order
+	st := d.startOf(o.ID)
+	if st.isDone {
+		return nil, nil
+	}
+	st.isLacking = true
+	if asked := g.sizeOf(o.ID); asked > 0 {
+		size = asked // no other start has come between, and an earlier process can have sent this one
 	} else if size > g.Max {
 		return nil, fmt.Errorf("cannot start members: the maximum size of Auto Scaling group %q is %d, and it would need %d; raise it so that max_app_instances fit", d.cfg.Group, g.Max, size)
 	} else if err := d.call(ctx, "CreateOrUpdateTags", "Tags.member.1.ResourceType", "auto-scaling-group", "Tags.member.1.ResourceId", d.cfg.Group,
 		"Tags.member.1.Key", awsOrderTag, "Tags.member.1.Value", fmt.Sprintf("%s %d", o.ID, size), "Tags.member.1.PropagateAtLaunch", "true"); err != nil {
 		return nil, err
 	}
-	d.asked = append(d.asked[max(len(d.asked)-awsStartsMax+1, 0):], awsStart{o.ID, size})
-	return nil, d.resize(ctx, g, max(size, g.Desired))
+	d.starts = append(slices.DeleteFunc(d.starts, func(other *awsStart) bool { return other == st }), st)
+	return nil, d.resize(ctx, g, awsChange{max(size, g.Desired), func() { st.isLacking, st.isDone = false, true }})
+}
+
+func (d *awsDriver) startOf(order string) *awsStart {
+	if i := slices.IndexFunc(d.starts, func(st *awsStart) bool { return st.order == order }); i >= 0 {
+		return d.starts[i]
+	}
+	st := &awsStart{order: order}
+	d.starts = append(d.starts[max(len(d.starts)-awsStartsMax+1, 0):], st)
+	return st
 }
 
 // weight returns how much one instance counts in the sizes of the group.
@@ -132,8 +154,7 @@ func (d *awsDriver) Stop(ctx context.Context, o Order) error {
 	if err := checkInstanceID(o.Member); err != nil {
 		return err
 	}
-	ended, err := d.end(ctx, g, o.Member)
-	if err != nil || ended || g.has(o.Member) {
+	if err := d.end(ctx, g, o.Member, func() {}); err != nil || g.has(o.Member) {
 		return err
 	}
 	others, err := d.instances(ctx, "instance-id", o.Member, "instance-state-name", "running")
@@ -146,45 +167,58 @@ func (d *awsDriver) Stop(ctx context.Context, o Order) error {
 // stopRest ends the instances of a failed start that have not joined. For those that AWS
 // could not start, it lowers the desired capacity, because AWS would try for ever.
 func (d *awsDriver) stopRest(ctx context.Context, g *awsGroup, o *Order) error {
-	started, err := d.instances(ctx, "tag:"+awsOrderTag, o.FailedStart+" *") // instances have the tags that the group had when they started
-	if err != nil {
-		return err
+	st := d.startOf(o.FailedStart)
+	if asked := g.sizeOf(st.order); st.isLacking && (asked == 0 || asked > g.Desired) {
+		return nil // it has added nothing
 	}
 	var unknown error
 	for _, id := range o.Joined {
-		if err := checkInstanceID(id); err != nil {
-			unknown, started = err, nil // each of them can have this member
-		}
+		unknown = cmp.Or(unknown, checkInstanceID(id)) // each instance can have this member
 	}
-	ended := 0
-	for _, id := range started {
-		if slices.Contains(o.Joined, id) || ended == o.Count {
-			continue
+	endTagged := func(order string) error {
+		if unknown != nil || st.takenBack >= o.Count {
+			return nil
 		}
-		was, err := d.end(ctx, g, id)
-		if err != nil {
-			return err
+		ids, err := d.instances(ctx, "tag:"+awsOrderTag, order+" *")
+		for _, id := range ids {
+			if err == nil && st.takenBack < o.Count && !slices.Contains(o.Joined, id) {
+				err = d.end(ctx, g, id, func() { st.takenBack++ })
+			}
 		}
-		if was {
-			ended++
-		}
+		return err
 	}
-	running, missing := -ended, o.Count-ended
-	for _, i := range g.Instances {
-		if !strings.HasPrefix(i.State, "Terminating") && !strings.HasSuffix(i.State, "Standby") { // the desired capacity does not count these
-			running++
-		}
+	if err := endTagged(st.order); err != nil {
+		return err
 	}
 	weight, err := g.weight()
 	if err != nil { // then the start has not changed the size
 		return unknown
 	}
-	g.Desired -= ended * weight
-	size := max(min(running*weight, g.Desired), g.Desired-missing*weight, g.Min) // AWS can be about to start others
-	if err := d.resize(ctx, g, size); err != nil {
-		return err
+	size := max(g.running()*weight, g.Desired-max(o.Count-st.takenBack, 0)*weight, g.Min) // AWS can be about to start others
+	if less := g.Desired - size; less > 0 {
+		if err := d.resize(ctx, g, awsChange{size, func() { st.takenBack += (less + weight - 1) / weight }}); err != nil {
+			return err
+		}
+	}
+	if !st.isDone {
+		return unknown
+	}
+	for _, later := range d.starts[slices.Index(d.starts, st)+1:] { // an instance has the tag that the group had when AWS started it
+		if err := endTagged(later.order); err != nil {
+			return err
+		}
 	}
 	return unknown
+}
+
+// running returns the number of instances that count for the desired capacity.
+func (g *awsGroup) running() (n int) {
+	for _, i := range g.Instances {
+		if !strings.HasPrefix(i.State, "Terminating") && !strings.HasSuffix(i.State, "Standby") {
+			n++
+		}
+	}
+	return n
 }
 
 // checkInstanceID returns an error if a member has another ID than its instance.
@@ -210,32 +244,48 @@ func (d *awsDriver) List(context.Context, balancer.ClusterID) (InstanceList, err
 	return InstanceList{}, ErrNoList
 }
 
-// end ends an instance without a replacement. It reports false if the instance had
-// ended before.
-func (d *awsDriver) end(ctx context.Context, g *awsGroup, id string) (ended bool, err error) {
-	for _, i := range g.Instances {
+// end ends an instance without a replacement, unless it has ended before. See awsChange for note.
+func (d *awsDriver) end(ctx context.Context, g *awsGroup, id string, note func()) error {
+	for k := range g.Instances {
+		i := &g.Instances[k]
 		if i.ID != id || strings.HasPrefix(i.State, "Terminating") {
 			continue
 		}
-		if i.State == "InService" { // others are not protected yet
+		isProtected := i.State == "InService" // others are not protected yet
+		if isProtected {
 			if err := d.protect(ctx, []string{id}, false); err != nil {
-				return false, err
+				return err
 			}
 		}
-		err := d.call(ctx, "TerminateInstanceInAutoScalingGroup", "InstanceId", id, "ShouldDecrementDesiredCapacity", "true")
-		if err != nil && i.State == "InService" {
+		err := d.change(ctx, g, awsChange{g.Desired - max(i.Weight, 1), note}, "TerminateInstanceInAutoScalingGroup", "InstanceId", id, "ShouldDecrementDesiredCapacity", "true")
+		if err == nil {
+			i.State = "Terminating"
+		} else if isProtected {
 			d.protect(ctx, []string{id}, true) // if this fails too, the next order does it
 		}
-		return true, err
+		return err
 	}
-	return false, nil
+	return nil
 }
 
-func (d *awsDriver) resize(ctx context.Context, g *awsGroup, size int) error {
-	if size == g.Desired {
+func (d *awsDriver) resize(ctx context.Context, g *awsGroup, c awsChange) error {
+	if c.size == g.Desired {
+		c.note()
 		return nil
 	}
-	return d.call(ctx, "SetDesiredCapacity", "AutoScalingGroupName", d.cfg.Group, "DesiredCapacity", strconv.Itoa(size), "HonorCooldown", "false")
+	return d.change(ctx, g, c, "SetDesiredCapacity", "AutoScalingGroupName", d.cfg.Group, "DesiredCapacity", strconv.Itoa(c.size), "HonorCooldown", "false")
+}
+
+// change is call for an action that changes the size.
+func (d *awsDriver) change(ctx context.Context, g *awsGroup, c awsChange, action string, values ...string) error {
+	err := d.call(ctx, action, values...)
+	if err == nil {
+		g.Desired = c.size
+		c.note()
+	} else if errors.Is(err, ErrUnconfirmed) {
+		d.doubt = &c
+	}
+	return err
 }
 
 // group returns the Auto Scaling group. It protects all instances that are not
@@ -253,6 +303,10 @@ func (d *awsDriver) group(ctx context.Context) (*awsGroup, error) {
 		return nil, fmt.Errorf("there is no Auto Scaling group %q in region %s; check group and region of the driver", d.cfg.Group, region)
 	}
 	g := &response.Groups[0]
+	if d.doubt != nil && g.Desired == d.doubt.size {
+		d.doubt.note()
+	}
+	d.doubt = nil
 	if !g.Protected {
 		if err := d.call(ctx, "UpdateAutoScalingGroup", "AutoScalingGroupName", d.cfg.Group, "NewInstancesProtectedFromScaleIn", "true"); err != nil {
 			return nil, err

@@ -147,3 +147,66 @@ func TestAWSOverlappingOrders(t *testing.T) {
 	f("up to the maximum", 4, 2, 8)
 	f("for an instance that AWS replaces", 5, 1, 8)
 }
+
+// TestAWSRepeats: other orders come between an order that has failed and its repeat.
+func TestAWSRepeats(t *testing.T) {
+	fake := harness.StartAWS(t)
+	fake.Use(t)
+	var d *awsDriver
+	begin := func(isStuck bool) {
+		fake.Set()
+		fake.SetGroup("web", harness.AWSGroup{Max: 9, IsStuck: isStuck})
+		d = &awsDriver{cfg: AWSConfig{Group: "web"}, client: aws.NewClient(aws.Config{})}
+	}
+	start := func(sequence uint64, count int) error {
+		_, err := d.Start(t.Context(), startOrder(sequence, count))
+		return err
+	}
+	stopRest := func(of uint64, count int, joined ...string) error {
+		o := NewOrder(testKey(), ActionStop, 100+of)
+		o.FailedStart, o.Count, o.Joined = startOrder(of, 1).ID, count, joined
+		return d.Stop(t.Context(), o)
+	}
+	want := func(desired int, errs ...error) {
+		t.Helper()
+		if g, _ := fake.Group("web"); g.Desired != desired || errors.Join(errs...) != nil {
+			t.Fatalf("desired capacity %d, want %d; %v", g.Desired, desired, errs)
+		}
+	}
+	for _, executes := range []bool{false, true} {
+		lose := func(action string, order func() error) {
+			t.Helper()
+			fake.Lose(action, executes)
+			if err := order(); !errors.Is(err, ErrUnconfirmed) {
+				t.Fatalf("%s: %v", action, err)
+			}
+		}
+		begin(false)
+		lose("SetDesiredCapacity", func() error { return start(1, 2) })
+		want(3, start(2, 1), start(1, 2), start(1, 2))
+
+		begin(false)
+		lose("SetDesiredCapacity", func() error { return start(1, 2) })
+		want(1, start(2, 1), stopRest(1, 2))
+
+		for action, isStuck := range map[string]bool{"SetDesiredCapacity": true, "TerminateInstanceInAutoScalingGroup": false} {
+			begin(isStuck)
+			want(2, start(1, 2))
+			lose(action, func() error { return stopRest(1, 2) })
+			want(3, start(2, 3), stopRest(1, 2), stopRest(1, 2))
+		}
+	}
+
+	begin(true) // all instances get the tag of the last start
+	want(4, start(1, 2), start(2, 1), start(3, 1))
+	fake.Launch("web")
+	want(1, stopRest(1, 1, "i-web1"), stopRest(2, 1, "i-web1"), stopRest(3, 1, "i-web1"))
+	if _, ids := fake.Group("web"); !slices.Equal(ids, []string{"i-web1"}) {
+		t.Errorf("running: %v", ids)
+	}
+
+	fake.Fail("ExpiredToken")
+	if err := start(4, 1); !errors.Is(err, ErrUnconfirmed) {
+		t.Errorf("with a token that has just expired: %v", err)
+	}
+}

@@ -230,7 +230,8 @@ func (p PortRange) String() string { return fmt.Sprintf("%d-%d", p.First, p.Last
 // AWSConfig configures the driver "aws", which changes the size of an Auto Scaling
 // group. The IDs of its members are those of their instances.
 type AWSConfig struct {
-	// name of the group
+	// name of the group. If somebody lowers its desired capacity below its instances, starts and stops fail until it is raised again. If `membership.aws` fails for longer than `server_startup_delay`,
+	// a start counts as failed, and its instances are ended
 	Group   string     `key:"group,required"`
 	Account aws.Config `key:",inline"`
 }
