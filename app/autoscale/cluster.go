@@ -301,8 +301,8 @@ func (c *cluster) assignJoined() (complete []*PendingStart, changed bool) {
 			continue
 		}
 		for i := range c.members {
-			id := c.members[i].ID
-			if s.missing() > 0 && !credited[id] && !slices.Contains(s.OtherMembers, id) {
+			id, isLeaving := c.members[i].ID, c.members[i].State == balancer.StateDraining // AWS also lists an instance that ends without having served
+			if s.missing() > 0 && !credited[id] && !isLeaving && !slices.Contains(s.OtherMembers, id) {
 				credit(s, id)
 			}
 		}
@@ -328,7 +328,7 @@ func (c *cluster) spareLateMembers(credited map[string]bool) (changed bool) {
 		}
 		for i := range c.members {
 			m, o := &c.members[i], *st.Order
-			if m.Static || slices.Contains(o.Joined, m.ID) || len(o.Members) > 0 && !slices.Contains(o.Members, m.ID) {
+			if m.Static || m.State == balancer.StateDraining || slices.Contains(o.Joined, m.ID) || len(o.Members) > 0 && !slices.Contains(o.Members, m.ID) {
 				continue
 			}
 			if o.Count > 0 && (!credited[m.ID] || len(o.Members) > 0) {

@@ -109,3 +109,24 @@ func TestSlowStopSparesLateMember(t *testing.T) {
 		})
 	}
 }
+
+// TestLeavingMemberCompletesNoStart: otherwise nothing would stop the machine that has not joined.
+func TestLeavingMemberCompletesNoStart(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.start = func(context.Context, driver.Order) ([]string, error) {
+			r.world.mu.Lock()
+			defer r.world.mu.Unlock()
+			r.members = []MemberLoad{{ID: "ending", State: "draining"}}
+			return nil, nil
+		}
+		var stopsRest atomic.Bool
+		r.stop = func(_ context.Context, o driver.Order) error {
+			stopsRest.Store(o.FailedStart == r.given[0].ID)
+			return nil
+		}
+		r.run()
+		if r.after(65 * time.Second); !stopsRest.Load() {
+			t.Error("the first start counts as complete")
+		}
+	})
+}

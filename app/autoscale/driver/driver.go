@@ -160,7 +160,8 @@ type ExecConfig struct {
 	Start []string `key:"start,required"`
 	// program and arguments that stop one. It must leave the list of members, or it counts towards the maximum. After three failures other than 75,
 	// Jetway keeps a member until its own restart.
-	// After 75 it stays drained, and only `jetway scale` shows this. If it is needed again it returns, although its stop can still succeed
+	// After 75 it stays drained, and only `jetway scale` shows this. If it is needed again it returns, although its stop can still succeed.
+	// The stop of a failed start is repeated for a day, also with a webhook, and then lists the members that have joined since
 	Stop []string `key:"stop,required"`
 	// program and arguments that list the running members; empty: there is no such command. A new leader gives no order until this has worked.
 	// Without it, Jetway can start members twice when a peer returns with an open order. After a crash of all peers it can overlook, or stop, those that joined seconds before
