@@ -279,7 +279,11 @@ func createTenant(c *Call, in *struct {
 		t.NoteSignUp()
 		return in.apply(c, t)
 	}, func(b *store.Batch) {
-		if !isRepeat {
+		switch {
+		case isRepeat:
+		case in.ID != 0 && in.State != nil && *in.State != tenant.Active && len(c.Store.Standings()) > 1:
+			c.Book.PutFirstState(b, t.Name, t.ID, *in.State, c.By)
+		default:
 			in.applyState(c, t, b)
 		}
 	}, nil)

@@ -143,3 +143,31 @@ func TestImportRepeatedAtPeer(t *testing.T) {
 		}
 	})
 }
+
+// TestSignUpRepeatedAtPeer: the peer has not heard of the first one, nor of the changes since.
+func TestSignUpRepeatedAtPeer(t *testing.T) {
+	f := func(first, then tenant.State) {
+		synctest.Test(t, func(t *testing.T) {
+			w, a, b := pair(t)
+			w.Isolate(w.Hosts[1])
+			signUp := map[string]string{"name": "acme", "id": "7", "state": first.String(), "active": "false"}
+			callForTenant(t, a.Env, "POST", signUp)
+			time.Sleep(time.Second)
+			callForTenant(t, a.Env, "PATCH", map[string]string{"tenant": "acme", "name": "apex", "state": then.String(), "active": "true"})
+			time.Sleep(time.Second)
+			callForTenant(t, b.Env, "POST", signUp)
+			if got := b.Book.Get("acme", 7).StateIn("").State; got != first {
+				t.Errorf("the peer has it as %v", got)
+			}
+			w.Heal()
+			time.Sleep(10 * time.Second)
+			for _, c := range []*Call{a, b} {
+				if entry, state := c.Stored.WithID(7).Entry(), c.Book.Get("apex", 7).StateIn("").State; entry.Name != "apex" || entry.Inactive || state != then {
+					t.Errorf("%v, then %v: it is %v, %+v", first, then, state, entry)
+				}
+			}
+		})
+	}
+	f(tenant.ReadOnly, tenant.Suspended)
+	f(tenant.Suspended, tenant.Active)
+}

@@ -121,7 +121,7 @@ func tenants() Kind {
 		OfTenant: func(e *Env, name string, add func(Item)) {
 			t := e.Router.Table()
 			f := t.Tenants().Peek(name)
-			addItemsOf(t, t.Orders().Get(name, f.Identity()), add)
+			e.addItemsOf(t, t.Orders().Get(name, f.Identity()), add)
 		},
 		Warnings: func(e *Env) (list []problem.Problem) {
 			t := e.Router.Table()
@@ -282,12 +282,12 @@ func listTenantOrders(c *Call, in *struct {
 func tenantsInEffect(e *Env, most int, add func(Item)) (more int) {
 	records, count := e.Router.Table().Orders().InEffect(most)
 	for _, r := range records {
-		addItemsOf(e.Router.Table(), r, add)
+		e.addItemsOf(e.Router.Table(), r, add)
 	}
 	return count - len(records)
 }
 
-func addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
+func (e *Env) addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 	name, v := word(r.Tenant), ViewOrders(r, 0)
 	in := func(service string) (text, flag string) {
 		if service == "" {
@@ -310,7 +310,11 @@ func addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 			then = tenant.Active.String()
 		}
 		if text, flag := in(s.Service); stateWords(own) != then {
-			add(Item{"state", r.Tenant, s.State + text + s.quotedMessage(), timeOf(own.Number), own.By, "jetway tenants state " + name + " " + then + flag, r.Tenant})
+			since := own.Number
+			if e.usesStore() {
+				since = max(since, e.Stored.SignedUpAt(r.ID)) // see Book.PutFirstState
+			}
+			add(Item{"state", r.Tenant, s.State + text + s.quotedMessage(), timeOf(since), own.By, "jetway tenants state " + name + " " + then + flag, r.Tenant})
 		}
 	}
 	for _, c := range t.CutoversOf(r.Encode()) {

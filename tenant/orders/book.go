@@ -315,6 +315,11 @@ func (b *Book) PutState(in *store.Batch, name string, id tenant.ID, state tenant
 	in.Add(b.table, b.writes(name, id, b.stateOrder(b.Get(name, id), state, by, time.Now()), false)...)
 }
 
+// PutFirstState is PutState for a new tenant that a peer can have created before. Each order that it has got there outranks this one.
+func (b *Book) PutFirstState(in *store.Batch, name string, id tenant.ID, state tenant.State, by string) {
+	in.Add(b.table, b.writes(name, id, b.stateOrder(b.Get(name, id), state, by, time.UnixMilli(b.DeletedAt([]byte(name), id)+1)), false)...)
+}
+
 // RaiseState is like PutState, but a service keeps its own state if that is at least as strict. The order counts as
 // given at asOf, so that it replaces none that a peer has taken since. For the state that the tenant has, only the time is new.
 func (b *Book) RaiseState(in *store.Batch, name string, id tenant.ID, state tenant.State, by string, asOf time.Time) {

@@ -179,6 +179,19 @@ func (list fields) birth() (name, call string) {
 	return both[:n], both[n:]
 }
 
+// withoutRepeated removes what a repeated sign-up has given a tenant, unless it has asked for something else than the first one.
+// Otherwise it would undo the changes between the two.
+func (list fields) withoutRepeated(first fields) fields {
+	born, repeated := first.get(markBirth).stamp, list.get(markBirth).stamp
+	if born == repeated || list.get(markSignedUp).value == "" {
+		return list
+	}
+	return slices.DeleteFunc(list, func(f field) bool {
+		had := first.get(f.name)
+		return f.stamp == repeated && had.name != "" && (had.value == f.value || had.stamp != born)
+	})
+}
+
 // merge is that of the kind. The end of a tenant wins. If two were given one ID, the earlier one stays, and notes the other's name.
 func merge(a, b store.Record) store.Record {
 	if cmp.Or(cmp.Compare(b.Number, a.Number), strings.Compare(b.By, a.By)) > 0 {
@@ -192,7 +205,9 @@ func merge(a, b store.Record) store.Record {
 	own, _ := x.birth()
 	other, _ := y.birth()
 	hasEnded := x.get(markName).value == "" || own == other && y.get(markName).value == ""
-	if own != other {
+	if own == other {
+		y = y.withoutRepeated(x)
+	} else {
 		note := field{markDisplaced + other, y.get(markName).stamp, y.get(markName).value}
 		if !y.exists() {
 			note.stamp, note.value = gone, ""
