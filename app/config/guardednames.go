@@ -8,11 +8,12 @@ import (
 	"strings"
 
 	"jetway/balancer"
+	"jetway/internal/value"
 	"jetway/proxy/filter"
 	"jetway/tenant"
 )
 
-// GuardedNames has the rules and host patterns that keep clients out and have a tenant in their path or host, by its name. They do not follow a rename.
+// GuardedNames has the rules and host patterns that keep clients out and have a tenant in their path, host or other conditions, by its name. They do not follow a rename.
 type GuardedNames map[string][]nameGuard
 
 // AnyName is the key of the guards whose regular expression decides for which names they are.
@@ -22,6 +23,7 @@ type nameGuard struct {
 	service              string
 	host, path           string // with {tenant} in place of the name
 	isFolder             bool
+	headers, query       map[string]string // its conditions
 	hostRegex, pathRegex string
 	isFor                func(name string) bool    // only under AnyName
 	paths                *regexp.Regexp            // all that it guards, if path is only a sample
@@ -83,7 +85,7 @@ func (c *Config) guardsOf(cl *balancer.ClusterConfig) (list []nameGuard) {
 		if r := &filters.Rules[i]; r.IgnoresCase() {
 			m := &r.Match
 			list = append(list, nameGuard{service: cl.Service, host: hostOfRule(r), path: strings.ToLower(m.Path+m.Folder()) + m.Regex,
-				isFolder: m.Path+m.Regex == "", hostRegex: m.HeaderRegexes["host"], pathRegex: m.Regex, only: otherConditions(*m)})
+				isFolder: m.Path+m.Regex == "", headers: m.Headers, query: m.Query, hostRegex: m.HeaderRegexes["host"], pathRegex: m.Regex, only: otherConditions(*m)})
 		}
 	}
 	if len(list)+len(GuardKeys(&filters))+len(cl.AllowFrom)+len(cl.Listeners) == 0 {
@@ -147,8 +149,8 @@ func otherConditions(m filter.Match) string {
 }
 
 func hostOfRule(r *filter.Rule) string {
-	host, _, _ := strings.Cut(strings.ToLower(r.Match.Headers["host"]), ":")
-	return strings.TrimSuffix(host, ".")
+	host, _, _ := strings.Cut(r.Match.Headers["host"], ":")
+	return strings.TrimSuffix(strings.ToLower(value.ASCIIHost(host)), ".")
 }
 
 func (c *Config) identifyIn(service string) []tenant.Rule {
@@ -158,13 +160,17 @@ func (c *Config) identifyIn(service string) []tenant.Rule {
 	return c.Tenants.Identify
 }
 
-// checkLoginByHost warns of a guard for the Host of one tenant. It cannot simply count for own hosts, because these can be
+// checkLoginByHost warns of a guard for the Host, header or parameter that names one tenant. It cannot simply count for own hosts, because these can be
 // meant to be public.
 func (d *decoder) checkLoginByHost(c *Config, r *filter.Rule, service string) {
 	if !r.IgnoresCase() || c.Tenants.Directory.Kind() == "none" {
 		return
 	}
 	for _, identify := range c.identifyIn(service) {
+		if m, header := &r.Match, strings.ToLower(identify.Header); m.Headers[header]+m.HeaderRegexes[header]+m.Query[identify.Query]+m.QueryRegexes[identify.Query] != "" {
+			d.warn(d.at(r), "the rule guards only one way to name a tenant, which would be open in other capitals, and at any own host", "a rule for a plan that lists the tenant")
+			return
+		}
 		g := nameGuard{host: hostOfRule(r)}
 		if name := g.cutName(&identify); tenant.ValidName(name) {
 			d.warn(d.at(r), "the rule guards only this Host, so a tenant "+name+" would be open at any own host", "a rule for a plan that lists the tenant, or a service for this host")
@@ -190,6 +196,10 @@ func (g *nameGuard) cutName(r *tenant.Rule) (name string) {
 			name, _, _ = strings.Cut(rest, "/")
 			g.path = skipped + before + mark + rest[len(name):]
 		}
+	} else if r.Header != "" {
+		name = strings.ToLower(g.headers[strings.ToLower(r.Header)])
+	} else if r.Query != "" {
+		name = strings.ToLower(g.query[r.Query])
 	}
 	return name
 }

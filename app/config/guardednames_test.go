@@ -112,3 +112,22 @@ func TestCookieWithHostPrefix(t *testing.T) {
 		}
 	}
 }
+
+func TestGuardKnowsEachWayToNameTenant(t *testing.T) {
+	f := func(condition, name string, isOfTenant bool) {
+		t.Helper()
+		c, err := loadWith(t, `loadbalancer: {trusted_proxies: [10.0.0.9]}
+tenants: {identify: [{host: "{tenant}.a.test"}, {header: X-Org}, {query: org}], directory: {file: tenants.csv}}
+services: {app: {hosts: ["*.a.test", a.test], members: ["10.0.0.1:80"], rules: [{path_prefix: /admin, respond: 403, `+condition+"}]}}\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if lost := c.GuardedNames().LostBy(name, "apex"); (lost != "") != isOfTenant || strings.Contains(fmt.Sprint(c.Warnings), "any own host") != isOfTenant {
+			t.Errorf("%s: a rename loses the guard of %q; %v", condition, lost, c.Warnings)
+		}
+	}
+	f("headers: {Host: Bücher.a.test}", "xn--bcher-kva", true)
+	f("headers: {X-ORG: Acme}", "acme", true)
+	f("query_params: {org: acme}", "acme", true)
+	f("query_params: {user: acme}, headers: {X-User: acme}", "acme", false)
+}
