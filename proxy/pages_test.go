@@ -34,7 +34,7 @@ func TestBuiltInPage(t *testing.T) {
 	p := startFiltered(t, balancer.ClusterConfig{}, nil)
 	p.expect(t, "GET /"+browser, "HTTP/1.1 503 ", "Content-Type: text/html; charset=utf-8\n", "Retry-After: 1\n", "no-store", "<p>No server is available now.", "(no_member, request ")
 	p.expect(t, "HEAD /"+browser, "text/html", "!<p>")
-	for _, accept := range []string{"", "\nAccept: */*", "\nAccept: text/html;q=0, */*", "\nAccept: text/html; q=0.0"} {
+	for _, accept := range []string{"", "\nAccept: */*", "\nAccept: text/html;q=0, */*", "\nAccept: text/html; q=0.0", "\nAccept: application/json;q=0, text/plain"} {
 		p.expect(t, "GET /"+accept, "text/plain", "\nNo server is available now. Try again in a moment. (no_member, request ")
 	}
 	p.expect(t, "GET /\nAccept: text/html, application/json", `"reason":"no_member"`)

@@ -13,6 +13,7 @@ import (
 	"jetway/internal/text"
 	"jetway/internal/value"
 	"jetway/proxy/cache"
+	"jetway/tenant"
 )
 
 // Purges is the kind whose key is a purgeKey in JSON, so that a repeated one takes no room.
@@ -79,7 +80,9 @@ func purgeCache(c *Call, in *struct {
 		return nil, fmt.Errorf("a condition is too long; expected at most %d characters", purgeTextMax)
 	case strings.Contains(p.Tenant+p.Host, ","):
 		return nil, errors.New("there are several tenants or hosts; expected one at a time")
-	case strings.ContainsAny(p.Host, "/* ") || strings.Contains(p.Host, ":") && !strings.HasSuffix(p.Host, "]"):
+	case p.Tenant != "" && !tenant.ValidName(p.Tenant):
+		return nil, fmt.Errorf("%s is no name of a tenant; expected letters, digits, dots, hyphens and underscores", text.Quote(p.Tenant))
+	case strings.ContainsAny(p.Host, "/* \t\r\n") || strings.Contains(p.Host, ":") && !strings.HasSuffix(p.Host, "]"):
 		return nil, fmt.Errorf("%s is no host name; expected one such as shop.example.com, without scheme, port and path", text.Quote(p.Host))
 	case p.Prefix != "" && p.Prefix[0] != '/' || strings.HasSuffix(p.Prefix, "*"):
 		return nil, fmt.Errorf("%s is no prefix; expected the beginning of a path, such as /static/, without *", text.Quote(p.Prefix))

@@ -369,8 +369,10 @@ func (k *Keeper) addStage(r *Record, o *Order, notes []string) ([]string, error)
 		if err := table.Tenants().ResolveName(&f, name, now.UnixNano()); err != nil {
 			return nil, fmt.Errorf("%.80q: %w", name, err)
 		}
-		if f.Outcome == tenant.LookupFailed || f.Outcome == tenant.Unknown && table.Tenants().HasDirectory() {
-			return nil, fmt.Errorf("cannot list tenant %q: its state is %s", name, f.Outcome)
+		if f.Outcome == tenant.LookupFailed {
+			return nil, fmt.Errorf("cannot list tenant %q: the tenant directory is not available", name)
+		} else if f.Outcome == tenant.Unknown && table.Tenants().HasDirectory() {
+			return nil, fmt.Errorf("cannot list tenant %q: its state is unknown, because the directory lacks it", name)
 		}
 		s.Tenants, s.IDs, listed = append(s.Tenants, string(f.Name())), append(s.IDs, max(f.Identity(), 0)), append(listed, f)
 	}

@@ -47,7 +47,7 @@ type Config struct {
 	// so a client that resumes a compressed download needs an ETag in `If-Range`
 	Compress *Compress `key:"compress" short:"encodings"`
 	// HTML that browsers get for errors, see [pages](routing.md#error-pages); a single value stands for file.
-	// At an own host, a malformed request gets the plain page
+	// Headers that are malformed or too large, and any malformed request at an own host, can get plain text. These pages are not compressed, and always count as HTML
 	Pages *Pages `key:"pages" short:"file" also:"no host"`
 	// how long browsers must use only HTTPS for these hosts, such as 1y; Jetway sends Strict-Transport-Security over
 	// HTTPS, unless the member has sent its own, or Jetway refuses the request before it knows the service; 0s: not sent. For `preload`, use `response_headers`, which HTTP gets too

@@ -438,22 +438,16 @@ func (r *Request) Idempotent() bool {
 }
 
 // AcceptsJSON reports whether the client asks for JSON.
-func (r *Request) AcceptsJSON() bool {
-	for token, rest, ok := nextItem(r.accept); ok; token, rest, ok = nextItem(rest) {
-		token, _, _ = bytes.Cut(token, []byte(";"))
-		if EqualFold(Trim(token), "application/json") {
-			return true
-		}
-	}
-	return false
-}
+func (r *Request) AcceptsJSON() bool { return r.accepts("application/json") }
 
 // WantsPage reports whether the client asks for HTML, as browsers do, and not for JSON.
-func (r *Request) WantsPage() bool {
+func (r *Request) WantsPage() bool { return r.accepts("text/html") && !r.AcceptsJSON() }
+
+func (r *Request) accepts(mediaType string) bool {
 	for token, rest, ok := nextItem(r.accept); ok; token, rest, ok = nextItem(rest) {
 		name, parameters, _ := bytes.Cut(token, []byte(";"))
-		if EqualFold(Trim(name), "text/html") {
-			return !EqualFold(bytes.TrimRight(Trim(parameters), "0."), "q=") && !r.AcceptsJSON()
+		if EqualFold(Trim(name), mediaType) {
+			return !EqualFold(bytes.TrimRight(Trim(parameters), "0."), "q=")
 		}
 	}
 	return false

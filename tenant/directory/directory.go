@@ -19,7 +19,8 @@ import (
 // Config says where tenants are stored. At most one of Store, TenantsFile, SQL and HTTP
 // may be set; if none is, there are no tenants.
 type Config struct {
-	// true: Jetway keeps the tenants itself, on all load balancers, and its [API](signup.md) and commands change them. A name is not taken just because one of `rules` has its path
+	// true: Jetway keeps the tenants itself, on all load balancers, and its [API](signup.md) and commands change them. A name is not taken just because one of `rules` has its path, or a host pattern has it in capitals.
+	// In the target of an own host, the name becomes lower case, so write it so in a file before the switch. `tenants list` shows the stored domain, also during a move
 	Store bool `key:"store,optional"`
 	// a table (.csv, .tsv, .txt) with the columns name, id, active, plan and hosts, or a .yaml file with a list of sections
 	// with these keys; only name is required, and id if ranges place the tenants. A change counts when all files have been unchanged for a second, so a loop of `sed -i` or `>>` holds up all reloads. One of `jetway tenants` does not.
