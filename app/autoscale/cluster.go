@@ -296,7 +296,11 @@ func (c *cluster) assignJoined() (complete []*PendingStart, changed bool) {
 			credit(named[id], id)
 		}
 	}
-	for _, s := range c.saved.Starts { // begin with the oldest start: a member without an order can belong to any of them
+	// A member without an order can belong to any start. Begin with the oldest one that has not named its members.
+	unnamedFirst := slices.SortedStableFunc(slices.Values(c.saved.Starts), func(a, b *PendingStart) int {
+		return min(len(a.Order.Members), 1) - min(len(b.Order.Members), 1)
+	})
+	for _, s := range unnamedFirst {
 		if c.listComplete && len(s.Order.Members) > 0 {
 			continue
 		}

@@ -228,11 +228,9 @@ func (s *Scaler) giveUpStartLocked(c *cluster, now time.Time, st *PendingStart, 
 	c.saved.Starts = slices.DeleteFunc(c.saved.Starts, func(o *PendingStart) bool { return o == st })
 	o := driver.NewOrder(c.key, driver.ActionStop, c.nextSequence(now))
 	o.FailedStart, o.Count, o.Members, o.Joined = st.Order.ID, st.missing(), st.Order.Members, slices.Clone(st.Joined)
-	if len(o.Members) == 0 { // a member that counts towards another start can belong to this one
-		for _, m := range c.members {
-			if !m.Static && !slices.Contains(st.Joined, m.ID) {
-				o.Joined = append(o.Joined, m.ID)
-			}
+	for _, m := range c.members { // a member that counts towards another start can belong to this one
+		if !m.Static && !slices.Contains(st.Joined, m.ID) && (len(o.Members) == 0 || slices.Contains(o.Members, m.ID)) {
+			o.Joined = append(o.Joined, m.ID)
 		}
 	}
 	stop := &PendingStop{DrainingSince: now, Deadline: now, Order: &o, OrderedAt: now}

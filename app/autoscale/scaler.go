@@ -175,6 +175,9 @@ func (s *Scaler) configure(cfg Config, drivers map[balancer.ClusterID]driver.Dri
 			s.removedClusters[key.String()] = c.saved
 		}
 	}
+	for _, saved := range s.removedClusters { // nobody would notice that an operator ends such a drain, and begins one of their own
+		saved.Stops = slices.DeleteFunc(saved.Stops, func(st *PendingStop) bool { return st.Order == nil })
+	}
 }
 
 // Run controls the clusters until ctx ends. Then it waits up to 3 seconds for

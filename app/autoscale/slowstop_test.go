@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"jetway/app/autoscale/driver"
+	"jetway/balancer"
 )
 
 // TestSlowStop: while the driver has not confirmed a stop, no other member goes in its place. The member returns if it is needed.
@@ -127,6 +128,49 @@ func TestLeavingMemberCompletesNoStart(t *testing.T) {
 		r.run()
 		if r.after(65 * time.Second); !stopsRest.Load() {
 			t.Error("the first start counts as complete")
+		}
+	})
+}
+
+// TestDrainEndsWithAutoscaling: when it is switched on again, its deadline is long over, and the drain can be an operator's.
+func TestDrainEndsWithAutoscaling(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.members = []MemberLoad{{ID: "a", State: "up", Sessions: 1}, {ID: "b", State: "up", Sessions: 1}}
+		r.run()
+		r.scale(new(1))
+		r.want(r.after(5*time.Second), "1 up, 1 draining")
+		r.scaler.configure(Config{}, nil)
+		r.want(r.after(time.Hour), "1 up, 1 draining")
+		r.scaler.configure(Config{Clusters: []ClusterConfig{{simKey, r.settings}}}, map[balancer.ClusterID]driver.Driver{simKey: r})
+		if r.after(5 * time.Second); len(r.given) > 0 {
+			t.Errorf("orders: %+v", r.given)
+		}
+	})
+}
+
+// TestMemberJoinsBeforeItIsNamed: an earlier start hangs, and has named other members.
+func TestMemberJoinsBeforeItIsNamed(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.start = func(context.Context, driver.Order) ([]string, error) {
+			if len(r.starts()) != 2 {
+				return []string{"hangs"}, nil
+			}
+			r.world.mu.Lock()
+			r.members = []MemberLoad{{ID: "works", State: "up"}}
+			r.world.mu.Unlock()
+			time.Sleep(5 * time.Second)
+			return []string{"works"}, nil
+		}
+		var stop atomic.Pointer[driver.Order]
+		r.stop = func(_ context.Context, o driver.Order) error {
+			stop.Store(&o)
+			return nil
+		}
+		r.run()
+		r.after(5 * time.Second)
+		r.scale(new(2))
+		if r.after(62 * time.Second); stop.Load() == nil || !slices.Equal(stop.Load().Members, []string{"hangs"}) {
+			t.Errorf("the stop is %+v", stop.Load())
 		}
 	})
 }

@@ -217,6 +217,11 @@ func (s *Scaler) sendStopLocked(c *cluster, st *PendingStop) {
 	s.isStateChanged = true
 	order, d := *st.Order, c.driver
 	order.IsRepeat = st.Tries > 1
+	order.HasJoined = func(member string) bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return st.Order != nil && slices.Contains(st.Order.Joined, member) // see spareLateMembers
+	}
 	s.queueDriverCallLocked(c, func(ctx context.Context) {
 		err := driver.ErrUnconfirmed
 		defer func() { s.handleStopResult(c, order.ID, err) }()

@@ -31,7 +31,7 @@ type awsDriver struct {
 	cfg    AWSConfig
 	client *aws.Client
 	mu     sync.Mutex  // allows one order at a time, because each one depends on the size of the group
-	starts []*awsStart // the last ones, in the order in which the group had their tags
+	starts []*awsStart // the last ones; the tag of the group has only one
 	doubt  *awsChange  // nil: AWS has responded to the last one
 }
 
@@ -96,7 +96,6 @@ func (d *awsDriver) Start(ctx context.Context, o Order) ([]string, error) {
 		"Tags.member.1.Key", awsOrderTag, "Tags.member.1.Value", fmt.Sprintf("%s %d", o.ID, size), "Tags.member.1.PropagateAtLaunch", "true"); err != nil {
 		return nil, err
 	}
-	d.starts = append(slices.DeleteFunc(d.starts, func(other *awsStart) bool { return other == st }), st)
 	return nil, d.resize(ctx, g, awsChange{max(size, g.Desired), func() { st.isLacking, st.isDone = false, true }})
 }
 
@@ -175,50 +174,48 @@ func (d *awsDriver) stopRest(ctx context.Context, g *awsGroup, o *Order) error {
 	for _, id := range o.Joined {
 		unknown = cmp.Or(unknown, checkInstanceID(id)) // each instance can have this member
 	}
-	endTagged := func(order string) error {
-		if unknown != nil || st.takenBack >= o.Count {
+	isSpare := func(id string) bool { return !slices.Contains(o.Joined, id) }
+	endTagged := func(pattern string) error {
+		if unknown != nil || st.takenBack >= o.Count || !slices.ContainsFunc(g.running(), isSpare) {
 			return nil
 		}
-		ids, err := d.instances(ctx, "tag:"+awsOrderTag, order+" *")
+		ids, err := d.instances(ctx, "tag:"+awsOrderTag, pattern)
 		for _, id := range ids {
-			if err == nil && st.takenBack < o.Count && !slices.Contains(o.Joined, id) {
+			switch {
+			case err != nil || st.takenBack >= o.Count || !isSpare(id):
+			case o.HasJoined != nil && o.HasJoined(id):
+				o.Count, o.Joined = o.Count-1, append(slices.Clip(o.Joined), id)
+			default:
 				err = d.end(ctx, g, id, func() { st.takenBack++ })
 			}
 		}
 		return err
 	}
-	if err := endTagged(st.order); err != nil {
+	if err := endTagged(st.order + " *"); err != nil {
 		return err
 	}
 	weight, err := g.weight()
 	if err != nil { // then the start has not changed the size
 		return unknown
 	}
-	size := max(g.running()*weight, g.Desired-max(o.Count-st.takenBack, 0)*weight, g.Min) // AWS can be about to start others
+	size := max(len(g.running())*weight, g.Desired-max(o.Count-st.takenBack, 0)*weight, g.Min) // AWS can be about to start others
 	if less := g.Desired - size; less > 0 {
 		if err := d.resize(ctx, g, awsChange{size, func() { st.takenBack += (less + weight - 1) / weight }}); err != nil {
 			return err
 		}
 	}
-	if !st.isDone {
-		return unknown
-	}
-	for _, later := range d.starts[slices.Index(d.starts, st)+1:] { // an instance has the tag that the group had when AWS started it
-		if err := endTagged(later.order); err != nil {
-			return err
-		}
-	}
-	return unknown
+	// An instance has the tag that the group had when AWS started it, and its member can have counted for another start.
+	return cmp.Or(endTagged(o.Key().String()+"/*"), unknown)
 }
 
-// running returns the number of instances that count for the desired capacity.
-func (g *awsGroup) running() (n int) {
+// running returns the instances that count for the desired capacity.
+func (g *awsGroup) running() (ids []string) {
 	for _, i := range g.Instances {
 		if !strings.HasPrefix(i.State, "Terminating") && !strings.HasSuffix(i.State, "Standby") {
-			n++
+			ids = append(ids, i.ID)
 		}
 	}
-	return n
+	return ids
 }
 
 // checkInstanceID returns an error if a member has another ID than its instance.

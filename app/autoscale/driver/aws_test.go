@@ -200,8 +200,18 @@ func TestAWSRepeats(t *testing.T) {
 	begin(true) // all instances get the tag of the last start
 	want(4, start(1, 2), start(2, 1), start(3, 1))
 	fake.Launch("web")
+	d = &awsDriver{cfg: d.cfg, client: d.client} // as after a restart
 	want(1, stopRest(1, 1, "i-web1"), stopRest(2, 1, "i-web1"), stopRest(3, 1, "i-web1"))
 	if _, ids := fake.Group("web"); !slices.Equal(ids, []string{"i-web1"}) {
+		t.Errorf("running: %v", ids)
+	}
+
+	begin(false) // the member of the second start has counted for the first, and another one joins during the stop
+	want(3, start(1, 1), start(2, 2))
+	o := NewOrder(testKey(), ActionStop, 3)
+	o.FailedStart, o.Count, o.Joined, o.HasJoined = startOrder(2, 1).ID, 2, []string{"i-web2"}, func(id string) bool { return id == "i-web3" }
+	want(2, d.Stop(t.Context(), o))
+	if _, ids := fake.Group("web"); !slices.Equal(ids, []string{"i-web2", "i-web3"}) {
 		t.Errorf("running: %v", ids)
 	}
 

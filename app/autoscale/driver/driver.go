@@ -91,6 +91,8 @@ type Order struct {
 
 	MembersMax int  `json:"-"` // that the cluster may have after a start, with those that are stopping; 0: not known
 	IsRepeat   bool `json:"-"` // the order may have been sent before
+	// HasJoined reports whether a member has joined since Joined was written. It can be nil.
+	HasJoined func(member string) bool `json:"-"`
 }
 
 // Key returns the cluster that the order is for.
@@ -156,7 +158,8 @@ func (c *Config) IsSet() bool {
 
 // ExecConfig configures the driver "exec", which runs commands of the operator.
 type ExecConfig struct {
-	// program and arguments that start members
+	// program and arguments that start members. Let it print their IDs: otherwise, of two open starts, the one that hangs can count as done, and its machine stays.
+	// A member that joins while the stop of its failed start is under way ends without a drain. After a crash at the beginning of a drain, its member can stay for 5 minutes. All this holds for webhooks too
 	Start []string `key:"start,required"`
 	// program and arguments that stop one. It must leave the list of members, or it counts towards the maximum. After three failures other than 75,
 	// Jetway keeps a member until its own restart.

@@ -91,7 +91,7 @@ func (d *webhookDriver) post(ctx context.Context, o Order) (out []byte, err erro
 		if out, again, err = d.postOnce(ctx, &o, body); err == nil || !again {
 			return out, err
 		}
-		if try == webhookTries {
+		if try == webhookTries || o.FailedStart != "" { // the Scaler repeats that with the members that have joined meanwhile
 			return nil, fmt.Errorf("%w: %w", err, ErrUnconfirmed)
 		}
 		o.IsRepeat = true
