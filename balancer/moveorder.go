@@ -39,6 +39,10 @@ func (t *Table) PlanMove(o MoveOrder) (c MoveChange, err error) {
 			p.since = m.Since.Add(time.Millisecond)
 		}
 	}
+	if c.Ended = p.waitingToUndo(); c.Ended != nil {
+		c.Notes = []string{"the move has ended, so the tenant has its configured place if the service returns"}
+		return c, nil
+	}
 	if err := p.make(); err != nil {
 		return c, err
 	}
@@ -117,6 +121,19 @@ func (p *movePlan) make() error {
 		return fmt.Errorf("service %s has no domain %q that lists a host of tenant %q", p.Service, p.To, p.Tenant)
 	}
 	return fmt.Errorf("domain %q does not exist, or lists no host of tenant %q", p.To, p.Tenant)
+}
+
+// waitingToUndo returns the moves that an order undoes, if all of them wait for a service that is away.
+func (p *movePlan) waitingToUndo() (list []Move) {
+	for _, m := range p.table.moves.of(p.ID) {
+		if p.Service != "" && m.Service != p.Service {
+			continue
+		} else if p.To != "" || !p.table.Awaits(&m.Move) {
+			return nil
+		}
+		list = append(list, m.Move)
+	}
+	return list
 }
 
 // chooseUndo returns an error unless it is clear which order is to be undone.

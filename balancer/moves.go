@@ -226,7 +226,18 @@ func (t *Table) IsComplete(m *Move) bool {
 			return false
 		}
 	}
-	return isOver || hasVoid
+	return hasVoid || isOver && !t.Awaits(m)
+}
+
+// IsAway reports whether a service is missing or has no domain, as while it only responds with 503. Its orders wait for its return.
+func (t *Table) IsAway(service string) bool { return !t.places.hasDomain[service] }
+
+// Awaits reports whether the services of a move are away. One for all services knows them only by its domains.
+func (t *Table) Awaits(m *Move) bool {
+	if m.Service == "" {
+		return !t.places.domains[m.From] && !t.places.domains[m.To]
+	}
+	return t.IsAway(m.Service)
 }
 
 // IsReplaced reports whether later moves decide for all hosts of one, as after orders at both sides of a partition. Their end would

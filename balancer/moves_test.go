@@ -60,6 +60,23 @@ func TestMoveFromRemovedDomain(t *testing.T) {
 	f("removed", "also removed", false) // their service can come back
 }
 
+// TestMoveWaitsForService: its stay is over, but the configuration has not followed it.
+func TestMoveWaitsForService(t *testing.T) {
+	r := newRouter(t, example(t), member("shared", "w1", 8001), member("jet", "j1", 8002))
+	for _, m := range []Move{{From: "removed", To: "also removed"}, {Service: "removed", From: "shared", To: "jet"}} {
+		m.ID, m.Tenant, m.Begun = 5, "t5", true
+		r.SetMove(m, true)
+		undo, err := r.Table().PlanMove(MoveOrder{Tenant: "t5", ID: 5})
+		if r.Table().IsComplete(&m) || err != nil || !slices.Equal(undo.Ended, []Move{m}) {
+			t.Errorf("%+v: complete: %t; an undo gives %+v, %v", m, r.Table().IsComplete(&m), undo, err)
+		}
+		r.SetMove(m, false)
+	}
+	if !r.Table().IsComplete(&Move{ID: 5, Tenant: "t5", Begun: true, From: "shared", To: "removed"}) {
+		t.Error("a move outlives its new domain")
+	}
+}
+
 func threeServices(t *testing.T) (Config, map[string][]string, []Member) {
 	cfg, domains := example(t), map[string][]string{"a": {"shared", "x", "a1"}, "b": {"shared", "x", "b1"}, "c": {"c0", "x"}}
 	cfg.Clusters = nil

@@ -186,17 +186,19 @@ func (t *Table) needsDirectory(h *Host) bool {
 
 // placeIndex has what the domains of a configuration list. It is immutable.
 type placeIndex struct {
-	domains  map[string]bool
-	services map[string]listedTenants
+	domains   map[string]bool
+	hasDomain map[string]bool // by service
+	services  map[string]listedTenants
 }
 
 // listedTenants has the domains of one service that list a tenant or a plan. No two of them have the same host.
 type listedTenants struct{ byName, byPlan map[string][]string }
 
 func indexPlaces(clusters []ClusterConfig) placeIndex {
-	x := placeIndex{map[string]bool{}, map[string]listedTenants{}}
+	x := placeIndex{map[string]bool{}, map[string]bool{}, map[string]listedTenants{}}
 	for i := range clusters {
 		c := &clusters[i]
+		x.hasDomain[c.Service] = x.hasDomain[c.Service] || c.HasDomain()
 		if x.domains[c.Key.Domain] = true; len(c.Tenants)+len(c.Plans) == 0 {
 			continue
 		}

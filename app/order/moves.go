@@ -97,9 +97,9 @@ func moves() Kind {
 			}
 			e.Router.EachMove(func(m *balancer.Move) {
 				if !exists[m.Service] && len(list) < 10 {
-					list = append(list, problem.TenantConflict.Sayf("the move of tenant %s to %s does not count here, because service %s does not exist; if it has another name now, move the tenant again", m.Tenant, m.To, m.Service).OfTenant(m.Tenant))
+					list = append(list, problem.TenantConflict.Sayf("the move of tenant %s to %s does not count here, because service %s does not exist; if it has another name now, move the tenant again; \"jetway orders\" says how to end it", m.Tenant, m.To, m.Service).OfTenant(m.Tenant))
 				} else if len(list) < 10 && !hasDomain(m.Service, m.To) {
-					list = append(list, problem.TenantConflict.Sayf("the move of tenant %s does not count here, because there is no domain %s; give all load balancers the same configuration", m.Tenant, m.To).OfTenant(m.Tenant))
+					list = append(list, problem.TenantConflict.Sayf("the move of tenant %s does not count here, because there is no domain %s; give all load balancers the same configuration, or see \"jetway orders\"", m.Tenant, m.To).OfTenant(m.Tenant))
 				}
 			})
 			return list
@@ -294,6 +294,8 @@ func movesInEffect(e *Env, most int, add func(Item)) (more int) {
 			text, flag = text+" in service "+m.Service, " --service "+word(m.Service)
 		}
 		switch t := e.Router.Table(); {
+		case t.Awaits(m):
+			text, end = text+", if its service returns", end+" --undo"+flag
 		case t.EndsByItself(m): // --undo would take the tenant from its place, with a move that never ends
 			text, end = text+", until "+m.StayTill.UTC().Format(time.DateTime)+" UTC", ""
 		case !t.HasDomain(m.Service, m.From):

@@ -103,6 +103,9 @@ func (k *Keeper) noteSightings(undoes bool) {
 		all = append(all, k.dropped(&r)...)
 	}
 	for _, r := range all {
+		if k.isAway(&r) {
+			continue
+		}
 		for domain := range r.Replaced {
 			s, isNew := k.sight(&r, domain, undoes)
 			if !isNew {

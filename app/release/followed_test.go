@@ -131,6 +131,17 @@ func TestEndOfFinishedRelease(t *testing.T) {
 			p.t.Error("the record keeps the result")
 		}
 	})
+	f("the service is away for a while", func(p *pair) {
+		p.reload("a", Members{})
+		p.reload("b", Members{})
+		if a := p.keeper("a"); a.forgetReplaced(p.t.Context(), a.all()[0]) {
+			p.t.Error("the record has lost the result")
+		}
+		p.reload("a", duringRelease)
+		p.expect("a", "v2")
+		p.restart("b", duringRelease)
+		p.expect("b", "v2")
+	})
 	f("peers skip the end, and the members have changed since", func(p *pair) {
 		later := Members{"blue": "more of v2", "green": "v3"}
 		p.Crash(p.hosts["b"])

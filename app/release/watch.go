@@ -237,10 +237,19 @@ func (k *Keeper) forgetReplaced(ctx context.Context, r Record) bool {
 	if r.isAnnouncement() { // Start is about to follow it, and only one of two changes would count
 		return false
 	}
+	if k.isAway(&r) {
+		return false
+	}
 	before := len(r.Replaced)
 	r.Replaced = k.Results(&r)
 	maps.DeleteFunc(r.Replaced, func(domain, serving string) bool { return k.isFollowed(&r, domain, serving) })
 	return len(r.Replaced) < before && k.follow(ctx, &r, 0, true) == nil
+}
+
+// isAway reports whether the configuration says nothing about the results of a release, because it lacks all its services.
+func (k *Keeper) isAway(r *Record) bool {
+	table := k.Router.Table()
+	return table.IsAway(r.Service) && !slices.ContainsFunc(r.SharedWith, func(service string) bool { return !table.IsAway(service) })
 }
 
 // isFollowed reports whether the configuration sends no tenant to a domain that a release has replaced, for the hosts of the serving
