@@ -219,7 +219,9 @@ func importTenants(c *Call, in *struct {
 		for i, t := range all {
 			if s := in.Tenants[i].State; c.isStricter(s, t) || hasOthers && c.isRepeated(s, t) {
 				asOf := began
-				if t.IsNew() && c.usesStore() { // no order is older than its tenant
+				if isNew := t.IsNew() && c.usesStore(); isNew && hasOthers && in.Tenants[i].ID != 0 { // see PutFirstState
+					asOf = c.Book.BeforeAllOrders(t.Name, t.ID)
+				} else if isNew { // no order is older than its tenant
 					asOf = time.Now()
 				}
 				c.Book.RaiseState(b, t.Name, t.ID, *s, c.By, asOf)

@@ -171,3 +171,20 @@ func TestSignUpRepeatedAtPeer(t *testing.T) {
 	f(tenant.ReadOnly, tenant.Suspended)
 	f(tenant.Suspended, tenant.Active)
 }
+
+// TestImportRepeatedAfterSuspension: the peer has heard neither of the tenant nor of its suspension.
+func TestImportRepeatedAfterSuspension(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, b := pair(t)
+		w.Isolate(w.Hosts[1])
+		importAcme(t, a.Env, tenant.ReadOnly)
+		a.Book.PutState(nil, "acme", 7, tenant.Suspended, "")
+		time.Sleep(time.Second)
+		importAcme(t, b.Env, tenant.ReadOnly)
+		w.Heal()
+		time.Sleep(10 * time.Second)
+		if got := b.Book.Get("acme", 7).StateIn("").State; got != tenant.Suspended {
+			t.Errorf("the tenant is %v", got)
+		}
+	})
+}

@@ -311,8 +311,8 @@ func (e *Env) addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 		}
 		if text, flag := in(s.Service); stateWords(own) != then {
 			since := own.Number
-			if e.usesStore() {
-				since = max(since, e.Stored.SignedUpAt(r.ID)) // see Book.PutFirstState
+			if e.usesStore() && timeOf(since).Year() < 2000 { // see Book.PutFirstState
+				since = e.Stored.WithID(r.ID).Created().UnixMilli()
 			}
 			add(Item{"state", r.Tenant, s.State + text + s.quotedMessage(), timeOf(since), own.By, "jetway tenants state " + name + " " + then + flag, r.Tenant})
 		}

@@ -317,7 +317,12 @@ func (b *Book) PutState(in *store.Batch, name string, id tenant.ID, state tenant
 
 // PutFirstState is PutState for a new tenant that a peer can have created before. Each order that it has got there outranks this one.
 func (b *Book) PutFirstState(in *store.Batch, name string, id tenant.ID, state tenant.State, by string) {
-	in.Add(b.table, b.writes(name, id, b.stateOrder(b.Get(name, id), state, by, time.UnixMilli(b.DeletedAt([]byte(name), id)+1)), false)...)
+	in.Add(b.table, b.writes(name, id, b.stateOrder(b.Get(name, id), state, by, b.BeforeAllOrders(name, id)), false)...)
+}
+
+// BeforeAllOrders returns the earliest time at which an order for a tenant counts.
+func (b *Book) BeforeAllOrders(name string, id tenant.ID) time.Time {
+	return time.UnixMilli(b.DeletedAt([]byte(name), id) + 1)
 }
 
 // RaiseState is like PutState, but a service keeps its own state if that is at least as strict. The order counts as
