@@ -280,6 +280,14 @@ func TestLoginHeadersOfService(t *testing.T) {
 	s.want("GET other.test/"+forged, "X-Auth-User: eve")
 }
 
+// TestLoginHeadersOfDomain: one member can be in both sub-domains.
+func TestLoginHeadersOfDomain(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `api: {hosts: [api.test], domains: {web: {}}},
+		console: {hosts: [console.test], forward_auth: {url: LOGIN, headers: [X-Auth-User]}, domains: {web: {sub_domains: {mgt: {}}}}}`})
+	s.want("GET api.test/\nX-Auth-User: eve", "status 200", "!eve")
+}
+
 // TestLoginWithoutTenant: oauth2-proxy leaves out the header for a user without groups. That user is of no tenant.
 func TestLoginWithoutTenant(t *testing.T) {
 	t.Parallel()

@@ -34,7 +34,7 @@ With peers, run the command on one of them, whose files decide the old domain,
 but look at the list on each, because it counts only the requests there.
 Those that an allow_from refuses can count for the wrong domain.
 A move, cutover or release needs a member that is up, but does not check that it
-has a port for each listener.
+has a port for each listener. An elastic domain can be empty, even by order.
 A cutover outranks a move at a load balancer that has not heard of it yet.
 Each site has its own moves. One that is away while the tenant gets its new place
 and then another one keeps its move, so look at "jetway orders" there afterwards.

@@ -64,9 +64,15 @@ func (c *Config) loginHeadersByPool(clusters []balancer.ClusterConfig) map[balan
 		service, filters := clusters[i].Service, c.filters[clusters[i].Key]
 		ofService[service] = union(ofService[service], filters.LoginHeaders(), ofAll)
 	}
+	ofDomain := map[string][]string{}
+	for i := range clusters {
+		if cl := &clusters[i]; cl.HasDomain() && len(cl.Hosts) > 0 {
+			ofDomain[cl.Key.Domain] = union(ofDomain[cl.Key.Domain], ofService[cl.Service])
+		}
+	}
 	for i := range clusters {
 		pool := clusters[i].Key.Pool()
-		ofPool[pool] = union(ofPool[pool], ofService[clusters[i].Service])
+		ofPool[pool] = union(ofPool[pool], ofService[clusters[i].Service], ofDomain[pool.Domain])
 	}
 	return ofPool
 }

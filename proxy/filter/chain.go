@@ -141,12 +141,18 @@ func (c *Chains) Fill(routing *balancer.Config) {
 }
 
 // shareLoginHeaders gives each service the LoginHeaders and Replaced of those with the same members, and the headers of their client
-// certificates. A member trusts these, whichever service a request has passed.
+// certificates. A member trusts these, whichever service a request has passed. It can be in several sub-domains, so LoginHeaders
+// count in the whole domain.
 func shareLoginHeaders(clusters []balancer.ClusterConfig, services map[string]balancer.ServiceFilters) {
 	trusted := map[balancer.ClusterID]balancer.ServiceFilters{} // by pool, if it has a guest
+	ofDomain := map[string][]string{}
 	for i := range clusters {
-		if key := clusters[i].Key; key.IsGuest() {
-			trusted[key.Pool()] = balancer.ServiceFilters{}
+		c := &clusters[i]
+		if c.Key.IsGuest() {
+			trusted[c.Key.Pool()] = balancer.ServiceFilters{}
+		}
+		if c.HasDomain() && len(c.Hosts) > 0 {
+			ofDomain[c.Key.Domain] = addNames(ofDomain[c.Key.Domain], services[c.Service].LoginHeaders)
 		}
 	}
 	for i := range clusters {
@@ -159,7 +165,7 @@ func shareLoginHeaders(clusters []balancer.ClusterConfig, services map[string]ba
 	}
 	for i := range clusters {
 		c := &clusters[i]
-		services[c.Service] = join(services[c.Service], trusted[c.Key.Pool()])
+		services[c.Service] = join(join(services[c.Service], trusted[c.Key.Pool()]), balancer.ServiceFilters{LoginHeaders: ofDomain[c.Key.Domain]})
 	}
 }
 
