@@ -37,9 +37,9 @@ func LastRelease(t testing.TB) (name, binary string) {
 	}
 	name = LastCommit(t)
 	dir := t.TempDir()
-	// With these flags, the go command finds the libraries in the cache, because the test of
-	// the release files builds them, too. It compiles the rest faster without inlining.
-	build := exec.Command("sh", "-c", `git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2" && cd "$2" && go run -trimpath -gcflags="jetway/...=-l -dwarf=false" -exec cp . "$2/last"`, "sh", name, dir)
+	// With these flags, the go command finds the standard library in the cache, because the test of the release files builds it, too.
+	// The other libraries have older versions, and compile faster without inlining.
+	build := exec.Command("sh", "-c", `git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2" && cd "$2" && go run -trimpath -gcflags="all=-l -dwarf=false" -gcflags=std= -exec cp . "$2/last"`, "sh", name, dir)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if _, err := compile(name, build); err != nil {
 		t.Fatal(err)
