@@ -27,7 +27,7 @@ type Rule struct {
 	// true: its requests [wait first](sharing.md#inside-a-tenant), and are refused first, among those of their tenant
 	Background bool `key:"background"`
 	// what a request [costs](usage.md#amounts), such as 5 or `{tokens: 500}`, unless its member reports this amount. It counts only for the path as the client has sent it:
-	// if members ignore case, or a rewrite leads here, give those paths a cost too
+	// if members ignore case, or a rewrite leads here, give those paths a cost too. If the rule has a rewrite, domain or sub-domain, a preflight that members answer pays it too, and counts for the limits of the rule
 	Cost tenant.Amounts `key:"cost,optional" is:"cost"`
 	// replace those of the service, and 0s removes one
 	Timeouts Timeouts `key:"timeouts"`

@@ -167,8 +167,12 @@ func (r *request) leadsToNeighbour(target []byte, own string) bool {
 
 // editRequestURLs changes the URLs in a request line with headers, such as the Destination of WebDAV, to those that the member uses.
 func (r *request) editRequestURLs(head []byte) []byte {
+	if _, rest, has := bytes.Cut(head, []byte("\nIf: ")); has { // compress can have written it anew
+		value, _, _ := bytes.Cut(rest, []byte("\r\n"))
+		head = slices.Concat(head[:len(head)-len(rest)], http1.URLsInRequest([]byte("If")).Replace(value, r.memberURL), rest[len(value):])
+	}
 	for i := range r.head.Fields {
-		if f := &r.head.Fields[i]; !f.Drop && http1.URLsInRequest(f.Name) != http1.NoURL {
+		if f := &r.head.Fields[i]; !f.Drop && http1.URLsInRequest(f.Name) != http1.NoURL && !bytes.HasPrefix(f.Line, []byte("If: ")) {
 			changed := *f
 			changed.SetValue(nil, http1.URLsInRequest(f.Name).Replace(f.Value, r.memberURL))
 			head = bytes.Replace(head, slices.Concat([]byte("\n"), f.Line), slices.Concat([]byte("\n"), changed.Line), 1)

@@ -170,3 +170,21 @@ func TestPrefixBehindProxyOnOtherPort(t *testing.T) {
 	s.want("GET /shop/\nX-Forwarded-Host: app.test:9443", "Location: https://app.test:9443/shop/login\n")
 	s.want("GET /shop/\nX-Forwarded-Port: 8443", "Location: https://app.test:9443/login\n")
 }
+
+// TestOptionsLeadPastNoLogin: many members ignore the method. Only a rule that names it opens it.
+func TestOptionsLeadPastNoLogin(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test/app], domains: {web: {}}, url_rewrite: {replace_prefix_match: /}, basic_auth: users,
+		rules: [{path_prefix: /app/welcome, basic_auth: off}, {path_prefix: /app/api, methods: [OPTIONS], basic_auth: off}]}`})
+	const preflight = "\nOrigin: https://a.test\nAccess-Control-Request-Method: PUT"
+	s.want("OPTIONS /app/welcome/admin", "status 404")
+	s.want("OPTIONS /app/welcome/admin"+preflight, "status 404")
+	s.want("OPTIONS /app/api/items"+preflight, "status 200")
+}
+
+func TestConditionOfWebDAVBesideCompression(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test/dav], domains: {web: {}}, url_rewrite: {replace_prefix_match: /}, compress: true}`})
+	s.want("MOVE /dav/a\nIf: </dav/dav/a> ([\"v1-jetway-gzip\"])", `If: </dav/a> (["v1"])`)
+	s.want("MOVE /dav/a\nIf: </dav/dav/a> ([\"v1\"])", `If: </dav/a> (["v1"])`)
+}

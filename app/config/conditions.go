@@ -36,6 +36,8 @@ func (d *decoder) checkConditions(r *filter.Rule, usualPath *pattern.Pattern) {
 	for _, method := range m.Methods {
 		if method == "ALL" || method == "ANY" {
 			warn(method+" counts as the name of one method", "no methods, which means any")
+		} else if method == "TRACE" && len(m.Methods) == 1 {
+			warn("Jetway refuses TRACE before all rules", "another method, or no rule")
 		} else if method == "CONNECT" && len(m.Methods) == 1 {
 			warn("WebSockets count as GET in all protocols", "headers: {Upgrade: websocket}")
 		}

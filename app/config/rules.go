@@ -262,11 +262,10 @@ func (d *decoder) checkHiddenRules(order []*filter.Rule) {
 	earlier := map[string][]*filter.Rule{} // by their conditions other than methods
 	for _, r := range order {
 		m := &r.Match
-		path, conditions, left := fmt.Sprintf("%q%q%q", m.Path, m.Folder(), m.Regex), valueConditions(m), slices.Clone(m.Methods)
+		path, conditions, left := fmt.Sprintf("%q%q%q", m.Path, m.Folder(), m.Regex), valueConditions(m), slices.Clone(r.AllMethods())
 		hides := func(other *filter.Rule) bool {
-			o := &other.Match
-			left = slices.DeleteFunc(left, func(method string) bool { return slices.Contains(o.Methods, method) })
-			return o.Methods == nil || m.Methods != nil && len(left) == 0
+			left = slices.DeleteFunc(left, func(method string) bool { return slices.Contains(other.AllMethods(), method) })
+			return other.Match.Methods == nil || m.Methods != nil && len(left) == 0
 		}
 		isHidden := false
 		for _, part := range subsets(conditions) {

@@ -83,9 +83,10 @@ func TestRuleMistakes(t *testing.T) {
 	f(`{rules: []}`, `14: key "rules" is unknown`)
 	f(`{path: /other}`, "13: the rule can never match, because its path is outside")
 	f(`{path_prefix: /app}, {path_prefix: /app/}`, "34: the rule can never match, because the one at line 10 column 13")
+	f(`{methods: [GET], respond: 403}, {methods: [HEAD]}`, "45: the rule can never match")
 	f(`{methods: [GET]}, {methods: [PUT]}, {methods: [PUT, GET]}`, "49: the rule can never match")
 	for _, condition := range []string{`path_prefix: "/app/{tenant}/a"`, `path: /app/:id`, `path: "/app/(a|b)"`, `path: /app$`, `path_prefix: "/app/a, /app/b"`,
-		`path_regex: "^a"`, `path_regex: "/a%20b"`, `path_regex: 'php\?a'`, `path_regex: ";id="`, `path_regex: "/(a| b)"`, `methods: [ALL]`, `methods: [CONNECT]`, `headers: {A: "*b*"}`,
+		`path_regex: "^a"`, `path_regex: "/a%20b"`, `path_regex: 'php\?a'`, `path_regex: ";id="`, `path_regex: "/(a| b)"`, `methods: [ALL]`, `methods: [CONNECT]`, `methods: [TRACE]`, `headers: {A: "*b*"}`,
 		`headers: {A: "b "}`, `headers: {Cookie: a=1}`, `headers: {Host: "a.test:81"}`, `query_params: {a: "b%2Fc"}`,
 		`path: /app/<id>`, `path: "/app/[id]"`, `path: /app/(a)`, `path: /app/.+`, `path_prefix: "/app/a "`, `headers: {A: ^b}`,
 		`query_params: {a: "b*"}`, `query_params: {a: ^b}`, `query_params: {"?a": b}`, `query_params: {a=b: ""}`} {

@@ -153,8 +153,9 @@ func (r *Runner) CheckPublicPath(routed *balancer.Request) balancer.RouteResult 
 	if result := r.Table.CheckPublicPath(routed, r.Route, public, r); result != balancer.OK {
 		return result
 	}
-	// A rule with its own url_rewrite says what it opens, and preflights have no credentials.
-	if r.rule.Filters.URLRewrite == nil && string(r.Request.Method) != "OPTIONS" && !r.chain.asksLogin(r.rule) && r.ofHost != nil && r.ofHost.rules != nil {
+	// A rule with its own url_rewrite says what it opens. So does one for preflights, which have no credentials.
+	isForPreflights := string(r.Request.Method) == "OPTIONS" && r.rule.methods != nil
+	if r.rule.Filters.URLRewrite == nil && !isForPreflights && !r.chain.asksLogin(r.rule) && r.ofHost != nil && r.ofHost.rules != nil {
 		if other, _ := r.findRewritten(r.ofHost.rules, public); r.chain.asksLogin(other) {
 			return balancer.UnknownHost
 		}

@@ -235,7 +235,7 @@ func (p PortRange) String() string { return fmt.Sprintf("%d-%d", p.First, p.Last
 // group. The IDs of its members are those of their instances.
 type AWSConfig struct {
 	// name of the group. If somebody lowers its desired capacity below its instances, starts and stops fail until it is raised again. If `membership.aws` fails for longer than `server_startup_delay`,
-	// a start counts as failed, and its instances are ended
+	// a start counts as failed, and its instances are ended. An instance that AWS starts as a replacement stays if it never joins
 	Group   string     `key:"group,required"`
 	Account aws.Config `key:",inline"`
 }
