@@ -316,9 +316,22 @@ func isGoodStatus(status int, good []balancer.StatusRange) bool {
 	return false
 }
 
+// hostFor returns the Host of a request to an address. Many applications for Node append the target to it, and crash if that
+// gives no URL, as a * after a port or a bracket does.
+func hostFor(request, address string) string {
+	host, _, err := net.SplitHostPort(address)
+	switch {
+	case !strings.HasSuffix(request, "*"):
+		return address
+	case err != nil || strings.Contains(host, ":"):
+		return "localhost"
+	}
+	return host
+}
+
 // awaitAnyResponse sends a request with this method and target.
 func awaitAnyResponse(conn net.Conn, t *balancer.CheckTarget, request string) (string, error) {
-	_, err := io.WriteString(conn, request+" HTTP/1.1\r\nHost: "+t.Endpoint.Address+"\r\nUser-Agent: "+userAgent+"\r\nConnection: close\r\n\r\n")
+	_, err := io.WriteString(conn, request+" HTTP/1.1\r\nHost: "+hostFor(request, t.Endpoint.Address)+"\r\nUser-Agent: "+userAgent+"\r\nConnection: close\r\n\r\n")
 	if err != nil {
 		return "", err
 	}

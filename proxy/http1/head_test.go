@@ -504,3 +504,13 @@ func TestValidValue(t *testing.T) {
 		}
 	}
 }
+
+func TestKeepAliveSeconds(t *testing.T) {
+	for value, want := range map[string]int{"timeout=5, max=100": 5, "timeout=0": 1, "max=100": 0} {
+		h := Response{}
+		h.Fields = []Field{{Value: []byte(value), kind: kindKeepAlive}}
+		if got := h.KeepAliveSeconds(); got != want {
+			t.Errorf("%s: %d, want %d", value, got, want)
+		}
+	}
+}

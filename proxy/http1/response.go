@@ -177,7 +177,7 @@ func (h *Response) KeepAliveSeconds() int {
 		for token, rest, ok := nextItem(h.Fields[i].Value); ok; token, rest, ok = nextItem(rest) {
 			if len(token) > 8 && EqualFold(token[:8], "timeout=") {
 				if n, ok := ParseLength(token[8:]); ok && n < 3600 {
-					return int(n)
+					return max(int(n), 1) // Node says 0 for less than a second
 				}
 			}
 		}
