@@ -142,7 +142,7 @@ type Timeouts struct {
 	// [security](security.md#slow-uploads); 0B: no limit
 	BodyMinRate int64 `key:"body_min_rate" is:"size" default:"512B"`
 	// idle client connection between two requests, or without progress of a request body, for which it is at least `header`. Make it longer than the idle time of
-	// a proxy in front (nginx: 60 s), or some of its requests get 502. Below 5 s, httpx with HTTP/2 can fail a request that the member gets
+	// a proxy in front (nginx: 60 s), or some of its requests get 502. Below 5 s, httpx and Node with HTTP/2 can fail a request that the member gets
 	Idle time.Duration `key:"idle" default:"60s" min:"1ms"`
 	// to connect to a member
 	Connect time.Duration `key:"connect" default:"1s" min:"1ms"`

@@ -78,7 +78,7 @@ func overview() Kind {
 		return v, nil
 	})
 	return Kind{Ops: []*Op{list}, Commands: []Command{{Use: "orders", Short: "Show all that operators have ordered", Op: list, Print: printItems,
-		Long:    "Shows the orders that are in effect at this load balancer: who gave each, and the\ncommand that ends it. A renamed tenant can still have its former name here, or,\nif a new one has that name, be missing until its next request.",
+		Long:    "Shows the orders that are in effect at this load balancer: who gave each, and the\ncommand that ends it. A renamed tenant can still have its former name here, or,\nif a new one has that name, be missing until its next request. If the configuration\nhere lacks its service or domain, an order can show a wrong end.",
 		Example: "  jetway orders\n  jetway orders --top 5000 -o json"}}}
 }
 

@@ -158,7 +158,8 @@ func (c *Config) IsSet() bool {
 
 // ExecConfig configures the driver "exec", which runs commands of the operator.
 type ExecConfig struct {
-	// program and arguments that start members. Let it print their IDs: otherwise, of two open starts, the one that hangs can count as done, and its machine stays.
+	// program and arguments that start members. Redirect the output of background processes, or their writes fail.
+	// Let it print their IDs: otherwise, of two open starts, the one that hangs can count as done, and its machine stays.
 	// A member that joins while the stop of its failed start is under way ends without a drain. After a crash at the beginning of a drain, its member can stay for 5 minutes. All this holds for webhooks too
 	Start []string `key:"start,required"`
 	// program and arguments that stop one. It must leave the list of members, or it counts towards the maximum. After three failures other than 75,
@@ -234,7 +235,8 @@ func (p PortRange) String() string { return fmt.Sprintf("%d-%d", p.First, p.Last
 // AWSConfig configures the driver "aws", which changes the size of an Auto Scaling
 // group. The IDs of its members are those of their instances.
 type AWSConfig struct {
-	// name of the group. If somebody lowers its desired capacity below its instances, starts and stops fail until it is raised again. If `membership.aws` fails for longer than `server_startup_delay`,
+	// name of the group. An instance refresh fails unless you set `ScaleInProtectedInstances` to `Refresh`, and a maximum instance lifetime replaces none.
+	// If somebody lowers its desired capacity below its instances, starts and stops fail until it is raised again. If `membership.aws` fails for longer than `server_startup_delay`,
 	// a start counts as failed, and its instances are ended. An instance that AWS starts as a replacement stays if it never joins
 	Group   string     `key:"group,required"`
 	Account aws.Config `key:",inline"`
