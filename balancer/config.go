@@ -86,7 +86,7 @@ type ClusterConfig struct {
 	// Jetway tries its IPv6 address, and a busy connection to that stays when it changes. After a reboot of a member, each kept connection can cost a POST
 	NoKeepAlive bool `key:"member_keep_alive" words:"true,false"`
 	// Jetway receives a request body without a length completely, and sends it with Content-Length, as uWSGI, Django and Apache with php-fpm need it; such a
-	// body needs about three times its size in memory, one above this size gets 413, any gets 503 if memory is short, and a smaller one loses its trailers; 0B: it passes on the body as it arrives
+	// body needs about three times its size in memory, one above this size gets 413, any gets 503 if memory is short, and a smaller one loses its trailers and `Expect`, although `jetway explain` shows them; 0B: it passes on the body as it arrives
 	CollectBody int64 `key:"collect_body" is:"size" max:"1GiB"`
 	// members also get the client's whole certificate; rfc9440: as Client-Cert; wso2: as X-WSO2-CLIENT-CERTIFICATE, in
 	// URL-encoded PEM; with both, Jetway removes such headers of clients

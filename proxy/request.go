@@ -406,9 +406,12 @@ func (r *request) appendBodyEnd(b []byte) []byte {
 	}
 	b = append(b, "0\r\n"...)
 	if r.memberGetsTrailers() {
-		for more := r.takesAmounts(); more; {
-			_, more = r.body.CutTrailer(amountsHeader)
+		if r.takesAmounts() {
+			r.body.DropTrailers(amountsHeader)
 		}
+		trusted := &r.decision.Cluster.Config.OfService // such a name can look like that of a checksum
+		r.body.DropTrailers(trusted.LoginHeaders...)
+		r.body.DropTrailers(trusted.Replaced...)
 		b = r.body.AppendRequestTrailers(b, &r.conn.headerRules, r.memberTrustsMoreHeaders())
 	}
 	return append(b, "\r\n"...)

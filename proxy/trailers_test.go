@@ -13,8 +13,8 @@ import (
 // TestTrailersPassNoCheck: some members with HTTP/2 let a trailer replace the header of that name, as tonic does.
 func TestTrailersPassNoCheck(t *testing.T) {
 	t.Parallel()
-	s := start(t, plan{services: `app: {hosts: ["*.app.test"], member_protocol: h2, request_headers: {X-Role: guest}, domains: {web: {}},
-		rules: [{path_prefix: /in, basic_auth: {file: users, user_header: X-Consumer}}, {headers: {X-Admin: "1"}, respond: 403}]},
+	s := start(t, plan{services: `app: {hosts: ["*.app.test"], member_protocol: h2, request_headers: {X-Role: guest, X-Role-Sum: "7"}, domains: {web: {}},
+		rules: [{path_prefix: /in, basic_auth: {file: users, user_header: X-Consumer}}, {path: /sso, forward_auth: {url: LOGIN, headers: [X-Auth-Digest]}}, {headers: {X-Admin: "1"}, respond: 403}]},
 		cert: {hosts: ["*.cert.test"], member_protocol: h2, client_cert_header: rfc9440, domains: {web3: {}}},
 		plain: {hosts: ["*.plain.test"], member_protocol: h2, domains: {web2: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
@@ -38,7 +38,28 @@ func TestTrailersPassNoCheck(t *testing.T) {
 			}
 		}
 	}
-	f("acme.app.test", "Client-Cert X-Consumer X-Role X-Admin X-Api-Key X-Amz-Checksum-Crc32", "[Content-Digest Upload-Checksum X-Amz-Checksum-Crc32]")
+	f("acme.app.test", "Client-Cert X-Consumer X-Role X-Role-Sum X-Auth-Digest X_Auth-Digest X-Admin X-Api-Key X-Amz-Checksum-Crc32", "[Content-Digest Upload-Checksum X-Amz-Checksum-Crc32]")
 	f("acme.cert.test", "Client-Cert", "[Content-Digest Upload-Checksum]")
 	f("acme.plain.test", "X-Signature", "[Content-Digest Upload-Checksum X-Signature]")
+}
+
+// TestTrailersOfChangedBody: they speak of the member's body.
+func TestTrailersOfChangedBody(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], compress: {min_size: 1B}, pages: {member_errors: [500]}, domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "text/html")
+		if r.URL.Path == "/error" {
+			w.WriteHeader(500)
+		}
+		io.WriteString(w, strings.Repeat("page", 1000))
+		w.(http.Flusher).Flush()
+		w.Header().Set(http.TrailerPrefix+"Etag", `"v1"`)
+		w.Header().Set(http.TrailerPrefix+"X-Cause", "stack")
+	}})
+	for path, want := range map[string]string{"/": "[X-Cause]", "/error": "[]"} {
+		r := s.ask("GET " + path + "\nTE: trailers\nAccept: text/html\nAccept-Encoding: gzip")
+		if got := fmt.Sprint(slices.Sorted(maps.Keys(r.Trailer))); got != want {
+			t.Errorf("%s has the trailers %s, want %s", path, got, want)
+		}
+	}
 }

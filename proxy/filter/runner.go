@@ -219,16 +219,17 @@ func (r *Runner) DropBodies() {
 // HasBody reports whether filters must see the body of the response.
 func (r *Runner) HasBody() bool { return len(r.bodies) > 0 }
 
-// NoteTrailers says that the body of the member ends with trailers. A stored response would lack them, and their digests are
+// NoteTrailers says that the body of the member ends with trailers. A stored response would lack them, and their digests and ETag are
 // wrong for a changed body.
 func (r *Runner) NoteTrailers(body *http1.Body) {
 	if v := r.visit(); v != nil {
 		v.NoteTrailers()
 	}
-	for _, name := range digestFields() {
-		for has := r.resized; has; {
-			_, has = body.CutTrailer(name)
-		}
+	if digests := digestFields(); r.ReplacesBody() {
+		body.DropAllTrailers()
+	} else if r.resized {
+		body.DropTrailers(digests[:]...)
+		body.DropTrailers("etag")
 	}
 }
 

@@ -2,6 +2,7 @@ package http1
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 )
 
@@ -111,6 +112,21 @@ func (b *Body) CutTrailer(name string) (value []byte, has bool) {
 	}
 	return nil, false
 }
+
+// DropTrailers removes those with these names, in all spellings.
+func (b *Body) DropTrailers(names ...string) {
+	kept := b.trailers[:0]
+	for line := range bytes.Lines(b.trailers) {
+		have, _, _ := bytes.Cut(line, []byte(":"))
+		if !slices.ContainsFunc(names, func(name string) bool { return SameHeader(have, name) }) {
+			kept = append(kept, line...)
+		}
+	}
+	b.trailers = kept
+}
+
+// DropAllTrailers leaves none.
+func (b *Body) DropAllTrailers() { b.trailers = b.trailers[:0] }
 
 // DropAnnouncement removes a name from the header Trailer, and reports whether it was there.
 func (h *Response) DropAnnouncement(name string) (was bool) {
