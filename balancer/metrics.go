@@ -35,7 +35,7 @@ func (r *Router) Metrics() metrics.Collector {
 	return metrics.New(func() clusters { return r.Table().Clusters() },
 		metrics.Gauges("cluster_in_flight{service,domain,sub_domain}", "Requests in flight of a domain and sub-domain.",
 			each(func(c *Cluster, send metrics.Send) { send(float64(c.State.InFlight.Load())) })),
-		metrics.Counters("requests_total{service,domain,sub_domain,code_class}", `Responses by status class, for requests that reached a domain; "4xx" includes clients that left before the response (499); "none": another site got its request back. Requests that were refused earlier are in jetway_requests_refused_total.`,
+		metrics.Counters("requests_total{service,domain,sub_domain,code_class}", `Responses by status class, for requests that reached a domain; "4xx" includes clients that left before the response (499); "none": another site got its request back. Requests that were refused earlier are only in jetway_requests_refused_total.`,
 			each(func(c *Cluster, send metrics.Send) {
 				for i, class := range StatusClasses() {
 					send(float64(c.State.Responses[i].Load()), class)

@@ -93,7 +93,7 @@ type Config struct {
 	// true: /metrics leaves out counters and histograms that are at zero, but never gauges; for thousands of services.
 	// `increase()` then misses the first count of each
 	OmitZeroCounters bool `key:"omit_zero_counters"`
-	// how many of the busiest tenants have their own series in /metrics. A former name or a deleted tenant can keep its place, and count in `tenants_active`. A request that outlasts the rename of its service is missing from `requests_total`
+	// how many of the busiest tenants have their own series in /metrics. The rest has `tenant="other"` and no `id`, which tells it from a tenant of that name. A former name or a deleted tenant can keep its place, and count in `tenants_active`. A request that outlasts the rename of its service is missing from `requests_total`
 	TenantSeries int `key:"tenant_series" default:"20" max:"1000"`
 	// serve profiles of the process under /debug/pprof/; a `read` token of `token_file` gets them too
 	Pprof bool `key:"pprof,restart"`

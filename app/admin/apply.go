@@ -74,6 +74,8 @@ type PreparedConfig struct {
 	Applied *int64 `json:"applied,omitempty"`
 	// Drops has the commands whose changes of the tenants file or the keys file would be lost.
 	Drops []string `json:"drops,omitempty"`
+	// Opens has the renames by which tenants would lose a guard or their place.
+	Opens []string `json:"opens,omitempty"`
 	// OtherFiles has the begin of the SHA-256 of the files with pages, responses, users or the keys of an issuer,
 	// by name. No request replaces these.
 	OtherFiles map[string]string `json:"other_files,omitempty"`

@@ -121,13 +121,19 @@ func appendJSONText(b []byte, s string) []byte {
 // jsonType is the content type of JSON.
 const jsonType = "application/json"
 
+func acceptsGzip(r *http.Request) bool {
+	_, rest, has := strings.Cut(strings.ReplaceAll(r.Header.Get("Accept-Encoding"), " ", ""), "gzip")
+	weight, _, _ := strings.Cut(rest, ",")
+	return has && strings.TrimRight(weight, "0.") != ";q="
+}
+
 // respondEncoded sends a response, compressed if it is large and the client accepts
 // that.
 func respondEncoded(w http.ResponseWriter, r *http.Request, contentType string, plain []byte, packed func() []byte) {
 	h := w.Header()
 	h.Set("Content-Type", contentType)
 	h.Set("Vary", "Accept-Encoding")
-	if len(plain) >= compressMin && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+	if len(plain) >= compressMin && acceptsGzip(r) {
 		h.Set("Content-Encoding", "gzip")
 		plain = packed()
 	}

@@ -55,8 +55,9 @@ and the new file lacks that change, nothing changes either, unless you add --for
 A load balancer without others notes only removals and new API keys for this.
 While its configuration is invalid, it can still name a key that an editor has deleted.
 
-A tenants file that waits because it may be damaged, or renames a tenant or a guarding
-plan of the configuration, needs "jetway reload" first. Other large changes pass
+Renaming a tenant of the configuration or a guarding plan in only one of the two
+files needs --force. A tenants file that waits in its place for this reason, or
+because it may be damaged, needs "jetway reload" first. Other large changes pass
 with a warning, also those that wait in other files, such as a deleted DOMAIN.pub.
 If the apply then fails elsewhere, that load balancer does not go back.
 
@@ -77,7 +78,7 @@ stored tenants that would lose a plan or domain only if their number has grown.`
 	cl := clientFlags(c)
 	outputFlag(c, &output)
 	c.Flags().BoolVar(&dry, "dry-run", false, "only check the file on all load balancers")
-	c.Flags().BoolVar(&force, "force", false, "also if this drops what commands have changed in the files of the load balancers")
+	c.Flags().BoolVar(&force, "force", false, "also if this drops what commands have changed in the files, or a guard by a rename")
 	c.Flags().StringSliceVar(&others, "also", nil, "`addresses` of the admin APIs of the other load balancers (default: those of the peers)")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		cl.fileToCheck = false // it is a new one
@@ -379,6 +380,9 @@ func (a *rollout) decide(ctx context.Context, dry bool) error {
 	var drops []string
 	after := int64(0)
 	for _, t := range a.targets {
+		if len(t.Opens) > 0 && !a.force {
+			return fmt.Errorf("%s; nothing was changed\nChange the name in both files, or add --force if this is meant", printable(strings.Join(t.Opens, "; ")))
+		}
 		if t.Applied == nil {
 			return nil
 		}

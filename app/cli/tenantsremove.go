@@ -30,6 +30,8 @@ If Jetway does not run, it deletes the rest at its start, unless older files hav
 brought the tenant and its keys back by then. From a YAML file, a database or a
 service, remove the tenant first; then Jetway must run. The name counts as this
 machine's file has it, even if a peer has a newer one; so it does for states and bills.
+So apply a rename first: otherwise a state stays with the renamed tenant, and a peer
+that loads the rename just after the deletion goes on serving it.
 
 With a database or service, do this before another tenant gets the name. Later
 it is refused. Scripts should give --id: by the name alone, Jetway deletes the

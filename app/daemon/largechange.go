@@ -101,6 +101,25 @@ func (t *tenantComponent) checkAppliedTenants(c *change, text string) error {
 	return fmt.Errorf("the tenants file waits, because %s; correct it, or if you want that, first run jetway reload there", strings.Join(doubts, "; "))
 }
 
+// halfRenames returns the tenants and guarding plans that a prepared change renames in only one of the two files.
+func (t *tenantComponent) halfRenames(c *change) []string {
+	now := t.current()
+	if c.old.ApplyLargeChanges || now.list == nil || c.directory == nil || c.directory.list == nil {
+		return nil
+	}
+	next, guards := c.directory.list, diff.Guards(c.old)
+	list := diff.RenamedTenants(c.next, now.list, next)
+	if name, plan := now.list.UnguardedTenant(next, guards, c.next.Tenants.Plans); name != "" {
+		list = append(list, fmt.Sprintf("tenant %s leaves a plan that guards it, and tenants.plans has no %s", name, plan))
+	}
+	for _, p := range guards {
+		if !tenant.HasPlan(c.next.Tenants.Plans, p.Name) && next.MayGivePlan(p.Name) {
+			list = append(list, fmt.Sprintf("plan %s guards tenants that still have it, but tenants.plans lacks it", p.Name))
+		}
+	}
+	return list
+}
+
 // allLosses returns what a prepared change takes from clients or members: why it is large, and its other losses.
 func (t *tenantComponent) allLosses(c *change) ([]string, error) {
 	if c.directory == nil {

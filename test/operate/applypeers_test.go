@@ -176,3 +176,27 @@ func TestApplyToPeers(t *testing.T) {
 		t.Errorf("one is down, and the other's file changed:\n%s", text)
 	}
 }
+
+// TestApplyOfHalfARename: the new files come from another folder, so none has waited at a load balancer.
+func TestApplyOfHalfARename(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	p := startPair(t)
+	apply := func(code int, plans, tenants, says string, flags ...string) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(p.dir, "tenants.csv"), []byte("name,id,plan\n"+tenants), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		text := strings.Replace(pairConf(p.m, "HTTP", ""), "tenants: {", "tenants: {plans: {"+plans+"}, ", 1)
+		if out := runWith(t, code, p.env, append([]string{"apply", "-c", p.file(t, text), "--admin", p.a.Admin}, flags...)...); !strings.Contains(out, says) {
+			t.Errorf("%q is not in\n%s", says, out)
+		}
+	}
+	const plans = "office: {tenants: [acme], allow_from: [10.0.0.0/8]}, net: {allow_from: [10.0.0.0/8]}"
+	apply(0, plans, "acme,42,\nbolt,43,net\n", "applied")
+	apply(1, plans, "apex,42,\nbolt,43,net\n", "acme is renamed to apex")
+	apply(1, plans, "acme,42,\nbolt,43,lan\n", "bolt leaves a plan that guards it")
+	apply(1, strings.Replace(plans, "net", "lan", 1), "acme,42,\nbolt,43,net\n", "plan net guards tenants")
+	apply(0, strings.NewReplacer("net", "lan", "acme", "apex").Replace(plans), "apex,42,\nbolt,43,lan\n", "applied")
+	apply(0, "", "apex,42,\nbolt,43,lan\n", "applied", "--force")
+}
