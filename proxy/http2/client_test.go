@@ -9,6 +9,7 @@ import (
 	"time"
 
 	h2 "golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 )
 
 // startClient returns Jetway's side of a connection to a member, which reads everything.
@@ -198,4 +199,19 @@ func TestTurnAfterGoAway(t *testing.T) {
 			t.Error(a, b)
 		}
 	})
+}
+
+// TestRequestsStandAlone: a member can decode each without those before it, also after a new size of the table.
+func TestRequestsStandAlone(t *testing.T) {
+	c := startClient(t)
+	for range 2 {
+		sendGet(t, c)
+		c.mu.Lock()
+		block := c.output.encoder.add(c.output.encoder.begin(nil), []byte(":authority"), []byte("a.test"))
+		c.output.encoder.setSize(1000)
+		c.mu.Unlock()
+		if fields, err := hpack.NewDecoder(4096, nil).DecodeFull(block); err != nil || len(fields) != 1 || fields[0].Value != "a.test" {
+			t.Errorf("%v, %v", fields, err)
+		}
+	}
 }

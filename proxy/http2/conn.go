@@ -140,7 +140,7 @@ func newConn(t Transport, socket net.Conn, cfg Config) *Conn {
 	c.window = receiveWindow{size: connWindow, left: connWindow, sizeMax: windowsMax}
 	c.headers.init(&c.config)
 	c.input.conn = c
-	c.output.encoder.sizeMax, c.output.pool = tableSizeMax, cfg.OutputBuffers
+	c.output.encoder, c.output.pool = encoder{sizeMax: tableSizeMax, isPlain: cfg.Serve == nil}, cfg.OutputBuffers
 	return c
 }
 

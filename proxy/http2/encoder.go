@@ -13,6 +13,9 @@ type encoder struct {
 	sizeMax int
 	secrets []string // names of more headers that are never indexed in this block
 	resized bool     // the next block must tell the other side that the table is empty, and its new size
+	// The table stays empty. Requests of all tenants share a connection to a member, and one that skips a part of a refused
+	// block, as lighttpd does, would read the numbers in later ones as the headers of another tenant.
+	isPlain bool
 }
 
 // An entry begins with two lengths. The other side counts entryOverhead in their place (RFC 7541, 4.1).
@@ -30,7 +33,7 @@ func nextEntry(table []byte) (name, value, rest []byte) {
 const staticEntries = 61
 
 // setSize empties the table and sets its size.
-func (e *encoder) setSize(n int) { *e = encoder{sizeMax: n, resized: true} }
+func (e *encoder) setSize(n int) { *e = encoder{sizeMax: n, resized: true, isPlain: e.isPlain} }
 
 // begin appends the beginning of a block.
 func (e *encoder) begin(b []byte) []byte {
@@ -57,7 +60,7 @@ func (e *encoder) add(b, name, value []byte) []byte {
 		b = appendNumber(b, neverIndexed, 4, number)
 	case changes, secret:
 		b = appendName(append(b, neverIndexed), name)
-	case len(name)+len(value)+entryOverhead > e.sizeMax/4: // it would remove many others from the table
+	case e.isPlain, len(name)+len(value)+entryOverhead > e.sizeMax/4: // it would remove many others from the table
 		b = appendName(append(b, literal), name)
 	default:
 		b = appendName(append(b, indexed), name)

@@ -199,7 +199,7 @@ type WebhookConfig struct {
 // processes on this machine.
 type ProcessConfig struct {
 	// program and arguments; `{id}`, `{port}`, `{domain}`, `{sub_domain}` and `{order}` are replaced. If it ends by itself, what it has
-	// started can keep running. Only `state_dir` knows these processes, so end them before you replace it by a backup
+	// started can keep running. Only `state_dir` knows these processes, so end them before you replace it by a backup. Their output is in its folder `processes`
 	Command []string `key:"command,required"`
 	// working directory; empty: that of this file for a program such as `./start`, otherwise that of Jetway
 	Directory string `key:"directory" is:"directory"`
