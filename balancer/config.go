@@ -97,7 +97,7 @@ type ClusterConfig struct {
 	TenantLimits tenant.Limits `key:"limits"`
 	// requests of one client address (IPv6: /64 network) per second, as an average of 10 s; others get 429, and so do some of other addresses if thousands are at their limit; 0: no limit. `jetway explain` shows only its refusal
 	SourceRate float64 `key:"limits.source_rate" is:"rate"`
-	// only count requests over these limits, including body, those of rules and plans, and quotas, but serve them; webhooks still get `quota.reached`
+	// only count requests over these limits, including body, those of rules and plans, and quotas, but serve them; webhooks still get `quota.reached`. A request can count for several limits
 	LimitsDryRun bool `key:"limits.dry_run"`
 	// responses to admitted requests say in `RateLimit` what is [left](tenant-settings.md#ratelimit) of the tenant's rate and quotas, after
 	// a member's own header; Jetway's errors can say one request too few
@@ -129,7 +129,8 @@ type ClusterConfig struct {
 	Affinity Affinity `key:"affinity"`
 	// Elastic clusters are scaled automatically, so their load is measured
 	// (LoadMeter).
-	Elastic bool
+	Elastic    bool
+	StartsNone bool // its autoscaling is a dry run
 	// requests beyond the guaranteed ones of a [plan](sharing.md#plans) also start members
 	GuaranteedLoadOnly bool `key:"autoscale.borrowed" words:"true,false"`
 	Queue              QueueLimits

@@ -77,6 +77,18 @@ func TestMoveWaitsForService(t *testing.T) {
 	}
 }
 
+// TestMoveToEmptyElasticDomain: a dry run starts no member.
+func TestMoveToEmptyElasticDomain(t *testing.T) {
+	for _, isDryRun := range []bool{false, true} {
+		cfg := example(t)
+		cfg.Clusters[1].Elastic, cfg.Clusters[1].StartsNone = true, isDryRun
+		_, err := newRouter(t, cfg, member("shared", "w1", 8001)).Table().PlanMove(MoveOrder{Tenant: "t5", ID: 5, To: "jet"})
+		if (err != nil) != isDryRun {
+			t.Errorf("dry run: %t; %v", isDryRun, err)
+		}
+	}
+}
+
 func threeServices(t *testing.T) (Config, map[string][]string, []Member) {
 	cfg, domains := example(t), map[string][]string{"a": {"shared", "x", "a1"}, "b": {"shared", "x", "b1"}, "c": {"c0", "x"}}
 	cfg.Clusters = nil

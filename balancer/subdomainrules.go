@@ -43,7 +43,9 @@ func (c *Cluster) Counterpart(other *Cluster) *Cluster {
 // lackingCluster returns a cluster without a member that a tenant needs if a host takes it to next; nil: there is none. That
 // of a rule counts only if the tenant would lose by it.
 func (t *Table) lackingCluster(h *Host, f *tenant.Found, next *Cluster, now int64) *Cluster {
-	serves := func(c *Cluster) bool { return c != nil && (c.HealthyMembers(now) > 0 || c.Config.Elastic) }
+	serves := func(c *Cluster) bool {
+		return c != nil && (c.HealthyMembers(now) > 0 || c.Config.Elastic && !c.Config.StartsNone)
+	}
 	if !serves(next) {
 		return next
 	}

@@ -101,3 +101,15 @@ func TestReleaseKeepsSessionsOfOneMember(t *testing.T) {
 		t.Error(r)
 	}
 }
+
+// TestPreflightBelowRuleForOptions: the wide rule says nothing about origins, so the narrow one decides.
+func TestPreflightBelowRuleForOptions(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], cors: [https://service.test], domains: {web: {}}, rules: [{methods: [GET, OPTIONS], compress: true},
+		{path_prefix: /g, methods: [PUT], cors: [https://rule.test]}, {path_prefix: /g/own, methods: [OPTIONS], cors: [https://own.test]}]}`})
+	const preflight = "\nAccess-Control-Request-Method: PUT\nOrigin: https://"
+	s.want("OPTIONS /g"+preflight+"rule.test", "status 204")
+	s.want("OPTIONS /g"+preflight+"service.test", "status 403")
+	s.want("OPTIONS /"+preflight+"service.test", "status 204")
+	s.want("OPTIONS /g/own"+preflight+"own.test", "status 204")
+}

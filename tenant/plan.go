@@ -54,7 +54,7 @@ type Plan struct {
 	Minute AmountQuota `key:"minute_quota"`
 	// only clients in these networks reach the tenant; others get 403, see [settings](tenant-settings.md#allowed-networks); empty: all
 	AllowFrom []netip.Prefix `key:"allow_from,optional"`
-	// only log and count the other clients, but serve them
+	// only log and count the other clients, but serve them. As a setting of a tenant it also lifts the list of its plan, until you remove this key
 	AllowFromDryRun bool `key:"allow_from_dry_run,optional"`
 
 	// reported has the names of SetAmounts if the plan has a tenant's own settings, which can have others; nil: all count.

@@ -170,7 +170,7 @@ func reloadProblems(last *Reload) (list []problem.Problem) {
 
 // hasNoMemberUp is false for an elastic cluster, which starts a member when it needs one.
 func hasNoMemberUp(c *ClusterView) bool {
-	return c.MembersUp == 0 && !c.Elastic && !strings.HasPrefix(c.Domain, balancer.SiteDomain)
+	return c.MembersUp == 0 && (!c.Elastic || c.startsNone) && !strings.HasPrefix(c.Domain, balancer.SiteDomain)
 }
 
 // unavailableMembers returns the members that get no requests because something is
@@ -178,7 +178,7 @@ func hasNoMemberUp(c *ClusterView) bool {
 // is up, because those are a separate problem, unless they are elastic.
 func unavailableMembers(t *balancer.Table, now int64) (names []string) {
 	for _, c := range t.Clusters() {
-		if up := c.HealthyMembers(now); up == 0 && !c.Config.Elastic || up == len(c.Upstreams) {
+		if up := c.HealthyMembers(now); up == 0 && (!c.Config.Elastic || c.Config.StartsNone) || up == len(c.Upstreams) {
 			continue
 		}
 		for _, u := range c.Upstreams {

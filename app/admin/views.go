@@ -89,15 +89,16 @@ type ZoneView struct {
 
 // ClusterView is one domain and sub-domain.
 type ClusterView struct {
-	Service     string            `json:"service"`
-	Domain      string            `json:"domain"`
-	SubDomain   string            `json:"sub_domain"`
-	Hosts       []string          `json:"hosts"`
-	TenantRange string            `json:"tenant_range"`
-	Listed      string            `json:"listed,omitempty"` // the tenants and plans that its domain lists, in a few words
-	Members     int               `json:"members"`
-	MembersUp   int               `json:"up"`
-	Elastic     bool              `json:"elastic"` // scaled automatically
+	Service     string   `json:"service"`
+	Domain      string   `json:"domain"`
+	SubDomain   string   `json:"sub_domain"`
+	Hosts       []string `json:"hosts"`
+	TenantRange string   `json:"tenant_range"`
+	Listed      string   `json:"listed,omitempty"` // the tenants and plans that its domain lists, in a few words
+	Members     int      `json:"members"`
+	MembersUp   int      `json:"up"`
+	Elastic     bool     `json:"elastic"` // scaled automatically
+	startsNone  bool
 	InFlight    int64             `json:"in_flight"`
 	Responses   map[string]uint64 `json:"responses"`   // by class of status; "none": the client had left
 	Unavailable uint64            `json:"unavailable"` // requests that got error 503 because there was no member; not in responses
@@ -177,7 +178,7 @@ type ClusterList struct {
 
 func clusterView(c *balancer.Cluster, now int64) ClusterView {
 	v := ClusterView{Service: c.Config.Service, Domain: c.Config.Key.Domain, SubDomain: c.Config.Key.SubDomain,
-		Hosts: nonNil(c.Config.Hosts), TenantRange: c.Config.TenantRanges.String(), Members: len(c.Upstreams), Elastic: c.Config.Elastic,
+		Hosts: nonNil(c.Config.Hosts), TenantRange: c.Config.TenantRanges.String(), Members: len(c.Upstreams), Elastic: c.Config.Elastic, startsNone: c.Config.StartsNone,
 		InFlight: c.State.InFlight.Load(), Responses: map[string]uint64{}, Unavailable: c.State.Unavailable.Load(), Retries: c.State.Retries.Load(), P50: c.State.Latency.Quantile(0.5).Seconds(), P99: c.State.Latency.Quantile(0.99).Seconds()}
 	for i, class := range balancer.StatusClasses() {
 		if n := c.State.Responses[i].Load(); n > 0 {

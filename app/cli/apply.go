@@ -64,6 +64,9 @@ If the apply then fails elsewhere, that load balancer does not go back.
 Once an apply has had such a change, a later one with an older copy undoes it
 like any other edit. So always begin with the files in use.
 
+Plan names in a tenants file count for their limit until a restart, even after
+--dry-run.
+
 If a value must differ between load balancers, such as loadbalancer.name, take
 it from the environment: name: ${JETWAY_NAME}.
 

@@ -305,7 +305,8 @@ does not run.
 
 Name the key by its ID, or by its whole SHA-256. With "-", the command
 reads the key itself from standard input. A token with the scope "tenants"
-needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
+needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.
+So do keys from a database or service, which that list does not have.`,
 		Example: "  jetway tenants key revoke 9f86d081884c\n  jetway tenants key revoke - < leaked.txt"}
 	c.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) != 1 || args[0] != "-" && (len(args[0]) < keyIDMin || len(args[0]) > 64 || strings.Trim(strings.ToLower(args[0]), "0123456789abcdef") != "") {

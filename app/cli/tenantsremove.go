@@ -36,8 +36,10 @@ that loads the rename just after the deletion goes on serving it.
 With a database or service, do this before another tenant gets the name. Later
 it is refused. Scripts should give --id: by the name alone, Jetway deletes the
 tenant that it has last seen with it, even if that one is only renamed. One
-that a deletion has spared always needs --id. A name that Jetway does not know
-gives only a note. While a peer still has the tenant in its file, it refuses the
+that a deletion has spared always needs --id. If the directory has changed the ID,
+run "jetway tenants refresh" first; messages show a text ID as a number.
+A name that Jetway does not know gives only a note.
+While a peer still has the tenant in its file, it refuses the
 requests, but "jetway tenants list" can show it as active. To end its WebSockets,
 pause it before you delete it.
 

@@ -79,7 +79,7 @@ func (d *decoder) completeScaling(c *Config, cl *balancer.ClusterConfig, e clust
 	if e.Driver == nil && !s.DryRun {
 		return
 	}
-	cl.Elastic = true
+	cl.Elastic, cl.StartsNone = true, s.DryRun
 	if e.Driver != nil && !s.DryRun {
 		cl.Queue = e.Queue
 		cl.Queue.MemberInFlight = max(int(s.Concurrency.Target), 1)

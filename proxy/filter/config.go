@@ -28,7 +28,7 @@ type Config struct {
 	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins. It replaces `Access-Control-Allow-Origin` and
 	// `-Credentials`, also those of `response_headers`. A preflight has no values of
 	// headers, so it gets the first rule with their names. A rule with `methods` or `headers` needs its own `cors` if a wider rule has another. A request
-	// that Jetway cannot read, such as one that gets 431, has no such headers, nor has the 404 for one that no service takes
+	// that Jetway cannot read, such as one that gets 431, has no such headers, nor has the 404 for one that no service takes. `redirect: https` also redirects preflights, which browsers refuse. An origin cannot be `null`, or have `*` as its port
 	CORS *CORS `key:"cors" short:"allow_origins"`
 	// required: 401 without a [credential](credentials.md) of `identify`; ignored: Jetway checks none
 	Credential Credential  `key:"credential,optional" words:"optional,required,ignored" missing:"optional"`

@@ -195,10 +195,11 @@ func (r *rule) describe() string {
 }
 
 // findForRequest is findInAllReadings for the request itself. A preflight can get the rule of the request that it announces, unless
-// a rule names OPTIONS.
+// a rule names OPTIONS. Such a rule yields only to the cors of a narrower one, and only if it says nothing about preflights itself.
 func (index *ruleIndex) findForRequest(x *Exchange, path []byte) (own *rule, ambiguous bool) {
 	own, ambiguous = index.findInAllReadings(x, path)
-	if !isPreflight(x.Request) || own != nil && own.methods != nil {
+	isNamed := own != nil && own.methods != nil
+	if !isPreflight(x.Request) || isNamed && (own.Filters.CORS != nil || slices.Contains(own.Filters.Off, "cors") || own.protects || own.responds()) {
 		return own, ambiguous
 	}
 	if _, next := x.Request.Field("origin", 0); next < 0 {
@@ -206,7 +207,8 @@ func (index *ruleIndex) findForRequest(x *Exchange, path []byte) (own *rule, amb
 	}
 	x.announced, _ = x.Request.Field("access-control-request-method", 0)
 	defer func() { x.announced = nil }()
-	if later, isAmbiguous := index.findInAllReadings(x, path); later != nil && later.takesPreflightFrom(own) {
+	later, isAmbiguous := index.findInAllReadings(x, path)
+	if later != nil && later.takesPreflightFrom(own) && (!isNamed || later.number > 0 && later.Filters.CORS != nil && later.Match.Compare(&own.Match) < 0) {
 		return later, ambiguous || isAmbiguous
 	}
 	return own, ambiguous
