@@ -36,8 +36,10 @@ const (
 	// largeHeaders: nginx, for example, ends the connection if a header is larger than it
 	// allows: 8 KiB, before version 1.19.7 only 4 KiB.
 	largeHeaders
-	// hugeHeader: one is over those 8 KiB.
+	// hugeHeader: one is over those 8 KiB, or all are near the 16 KiB of HAProxy.
 	hugeHeader
+	// oddRequest: it has trailers, on which nginx ends the connection, or control characters, on which Caddy does.
+	oddRequest
 	// loginRequest: the member may log in the whole connection, so no other request may use it.
 	loginRequest
 	http2Kinds
@@ -52,18 +54,30 @@ func (r *request) http2Kind() (kind http2Kind, body int) {
 	if body = len(r.toMember) - r.headLength; !r.complete || r.head.Upgrade != "" {
 		kind, body = unfinishedRequest, http2.Unfinished
 	}
-	if r.headLength+32*len(r.head.Fields) > sharedHeadersMax {
+	head := r.toMember[:r.headLength]
+	if size := len(head) + 32*len(r.head.Fields); size > sharedHeadersMax {
 		kind = largeHeaders
-		for line := range bytes.Lines(r.toMember[:r.headLength]) {
-			if len(line) > 2*sharedHeadersMax {
+		for line := range bytes.Lines(head) {
+			if len(line) > 2*sharedHeadersMax || size > 3*sharedHeadersMax {
 				kind = hugeHeader
 			}
 		}
+	}
+	if r.complete && r.body.HasTrailers() || slices.ContainsFunc(head, isOddCharacter) {
+		kind = oddRequest
 	}
 	if r.authenticatesConnection() {
 		kind = loginRequest
 	}
 	return kind, body
+}
+
+func isOddCharacter(c byte) bool { return c < ' ' && c != '\r' && c != '\n' && c != '\t' || c == 0x7f }
+
+// mayEndConnection reports whether members that end connections without an answer can do so because of the request itself.
+func (r *request) mayEndConnection() bool {
+	kind, _ := r.http2Kind()
+	return kind == hugeHeader || kind == oddRequest
 }
 
 // http2Conns are the HTTP/2 connections to an endpoint.

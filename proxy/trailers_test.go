@@ -1,9 +1,11 @@
 package proxy_test
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -61,5 +63,23 @@ func TestTrailersOfChangedBody(t *testing.T) {
 		if got := fmt.Sprint(slices.Sorted(maps.Keys(r.Trailer))); got != want {
 			t.Errorf("%s has the trailers %s, want %s", path, got, want)
 		}
+	}
+}
+
+// TestOddRequestsStayApart: nginx, HAProxy or Caddy would end the connection, and so the requests of other tenants.
+func TestOddRequestsStayApart(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], member_protocol: h2, domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Connection", r.RemoteAddr)
+	}})
+	connection := func(request string) string { return s.ask(request).Header.Get("X-Connection") }
+	line := "\nX-Long: " + strings.Repeat("x", 5000)
+	usual, large, huge := connection("GET /"), connection("GET /"+line), connection("GET /"+line+line+line)
+	c := must(net.Dial("tcp", s.address))
+	defer c.Close()
+	io.WriteString(c, "POST / HTTP/1.1\r\nHost: app.test\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\nX-Sum: 1\r\n\r\n")
+	odd := must(http.ReadResponse(bufio.NewReader(c), nil)).Header.Get("X-Connection")
+	if all := slices.Compact(slices.Sorted(slices.Values([]string{"", usual, large, huge, odd}))); len(all) != 5 || connection("GET /") != usual {
+		t.Errorf("the connections are %q", all)
 	}
 }

@@ -41,7 +41,7 @@ func (x *exchange) sendAgain(table *balancer.Table, e *balancer.Endpoint, f faul
 			}
 			f, sent = a.run(e, false)
 		}
-		if !a.notProcessed || !a.mayRepeat(sent) {
+		if !a.notProcessed || !a.mayRepeat(sent) || refusals > 3 && r.mayEndConnection() {
 			return f, sent
 		}
 		now := r.conn.readClock()
