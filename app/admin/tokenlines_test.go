@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 func TestNoNameBecomesToken(t *testing.T) {
@@ -65,6 +67,7 @@ func TestTextBesideTokens(t *testing.T) {
 
 // TestRandomTokensCount: none may be ignored, and few get a warning.
 func TestRandomTokensCount(t *testing.T) {
+	harness.Thorough(t)
 	const lower, digits, rounds = "abcdefghijklmnopqrstuvwxyz", "0123456789", 100
 	random, letters := rand.New(rand.NewPCG(1, 2)), lower+strings.ToUpper(lower)
 	for _, alphabet := range []string{digits + "abcdef", lower + digits, letters + digits, letters + digits + "-_", letters + digits + "!#%&()*+,-./:;<=>?@[]^_{|}~"} {

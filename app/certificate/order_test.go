@@ -142,6 +142,7 @@ func TestBindingOnce(t *testing.T) {
 
 // TestOrderReplaces: an order says which certificate it replaces, unless the authority refuses that.
 func TestOrderReplaces(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	for status, wantWithout := range map[int]bool{http.StatusConflict: true, http.StatusInternalServerError: false} {
 		var without atomic.Bool

@@ -331,6 +331,7 @@ func TestRemoveTakesTextID(t *testing.T) {
 
 // TestEditAfterCrash: the next start keeps what commands have changed. If it will hold the file back, a command must not report success.
 func TestEditAfterCrash(t *testing.T) {
+	harness.Thorough(t)
 	file := writeConf(t, strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1)+"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
 	const saved = "a,1\nb,2\nc,3\nd,4,true,gold\n"
 	tenants, given := filepath.Join(filepath.Dir(file), "tenants.csv"), file
@@ -463,6 +464,7 @@ func (f writerFunc) Write(p []byte) (int, error) {
 
 // TestEditWhileOutOfReach: a Jetway whose admin address has changed in the file still runs, and refuses all its files.
 func TestEditWhileOutOfReach(t *testing.T) {
+	harness.Thorough(t)
 	t.Setenv("RUNTIME_DIRECTORY", t.TempDir())
 	conf := func() string {
 		return fmt.Sprintf(`loadbalancer: {state_dir: state, admin: {address: %q}, listeners: [{address: "127.0.0.1:0"}]}

@@ -9,9 +9,11 @@ import (
 	"testing"
 
 	"jetway/app/order"
+	"jetway/test/harness"
 )
 
 func TestImportOfIssuerIDs(t *testing.T) {
+	harness.Thorough(t)
 	const before = "name,id,org\n#removed acme,9,old\nacme,1,A B\nzed,3,Z\n"
 	f := func(more string, code int, said, want string) {
 		t.Helper()

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"jetway/test/harness"
 )
 
 func TestVariablesOfTheFile(t *testing.T) {
@@ -211,6 +213,7 @@ func TestEmptyVariableOpensNothingSilently(t *testing.T) {
 }
 
 func TestEmptyVariableWithinCondition(t *testing.T) {
+	harness.Thorough(t)
 	empty := func(name string) (string, bool) { return "", name == "E" }
 	for _, condition := range []string{`path_prefix: "/VALUE"`, `path: "/hooks/VALUE"`, `path_regex: "^/VALUE"`, `headers: {X-Pass: "key-VALUE"}`,
 		`query_params: {k: "aVALUE"}`, `headers_regex: {User-Agent: "^VALUE"}`, `query_params_regex: {k: "^VALUE"}`} {

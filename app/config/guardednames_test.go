@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 func TestLoginByHostOfTenant(t *testing.T) {
@@ -39,6 +41,7 @@ services: {app: {domains: {web: {members: ["10.0.0.1:80"]}, vip: {tenant_range: 
 }
 
 func TestRenameLosesGuardedHost(t *testing.T) {
+	harness.Thorough(t)
 	f := func(own, want string) {
 		t.Helper()
 		c, err := loadWith(t, `tenants: {identify: [{host: "{tenant}.a.test"}, {path: "/t/{tenant}/"}], directory: {file: tenants.csv}}

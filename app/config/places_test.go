@@ -10,6 +10,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // loadPlaces loads a configuration with a tenants file, and returns its routing table.
@@ -121,6 +122,7 @@ services:
 }
 
 func TestPlacesInFiles(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := func(keys, private, file, tenants, want string) {
 		t.Helper()

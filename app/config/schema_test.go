@@ -357,6 +357,7 @@ func TestEditorSchema(t *testing.T) {
 
 // TestSchemaTakesSpellingsOfParser: an editor or Helm must not refuse these valid values.
 func TestSchemaTakesSpellingsOfParser(t *testing.T) {
+	harness.Thorough(t)
 	type node struct {
 		Properties map[string]node
 		AnyOf      []node

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // TestHostsBesideThoseOfTenants: a warning names such a host, and no new tenant gets its name.
@@ -56,6 +58,7 @@ services: {shared: {hosts: ["*.app.test"], members: [10.0.0.9:80]}}`, "t.csv", "
 }
 
 func TestAddressesWithTheName(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const byHost, byPath = `[{host: "{tenant}.app.test"}]`, `[{path: "**/t/{tenant}/"}]`
 	f := func(rules, hosts, other, taken, lost string) {

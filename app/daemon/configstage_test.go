@@ -226,6 +226,7 @@ func TestHashOfRouteDefaults(t *testing.T) {
 
 // TestDryRunBesideApply: a dry run prepares its file and discards it. That must not end an apply, but a commit ends all others.
 func TestDryRunBesideApply(t *testing.T) {
+	harness.Thorough(t)
 	r := newReloadFixture(t)
 	prepare := func(comment string) admin.ApplyStepRequest {
 		t.Helper()

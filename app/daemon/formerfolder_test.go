@@ -11,10 +11,12 @@ import (
 	"jetway/app/usage"
 	"jetway/tenant/orders"
 	"jetway/tenant/stored"
+	"jetway/test/harness"
 )
 
 // TestNewNameLeavesNoStateBehind: a rename is refused, but a second load balancer starts. The first one is always called lb1.
 func TestNewNameLeavesNoStateBehind(t *testing.T) {
+	harness.Thorough(t)
 	const refused = "refused"
 	f := func(before, after, scene, want string) {
 		t.Helper()

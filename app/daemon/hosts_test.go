@@ -143,6 +143,7 @@ func TestProofOfTenantWithoutID(t *testing.T) {
 
 // TestProofOfHostThatServiceTakes: the proof outlasts a configuration that has the host for a while, unless its tenant gives it up.
 func TestProofOfHostThatServiceTakes(t *testing.T) {
+	harness.Thorough(t)
 	f := func(meanwhile string, takenFor time.Duration, want bool) {
 		synctest.Test(t, func(t *testing.T) {
 			const withHost = "acme,7,shop.acme.test=app.test"
@@ -205,6 +206,7 @@ func giveCertificate(t *testing.T, lb *loadBalancer, host string, who tenant.Who
 
 // TestCertificateOfNamesake: when proof is switched on, the certificate of a deleted tenant proves nothing for the next one with its name.
 func TestCertificateOfNamesake(t *testing.T) {
+	harness.Thorough(t)
 	const host = "shop.acme.test"
 	f := func(isOfEarlierRelease bool, deletedID string, want bool) {
 		t.Helper()

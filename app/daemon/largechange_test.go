@@ -19,6 +19,7 @@ import (
 )
 
 func TestDryRunNamesStoredTenants(t *testing.T) {
+	harness.Thorough(t)
 	file := filepath.Join(t.TempDir(), "lb.conf")
 	service, amount := "app", "tokens"
 	write := func(plans, domains string) {
@@ -172,6 +173,7 @@ site_link: {listen: ":4700", key_file: site.key}}, `+text+"}"), 0o600)
 
 // TestRenamedPlanWaits: the file is valid if all its keys have the new name, but none of them counts for the tenants.
 func TestRenamedPlanWaits(t *testing.T) {
+	harness.Thorough(t)
 	f := func(inTenants, inService, lost string) {
 		t.Helper()
 		const tenants = "name,id,plan\nacme,1,gold\n"
@@ -216,6 +218,7 @@ func TestOlderCopyWithReusedNameWaits(t *testing.T) {
 
 // TestRenameOfListedTenantWaits: the lists of the configuration go by name, so they do not follow the ID.
 func TestRenameOfListedTenantWaits(t *testing.T) {
+	harness.Thorough(t)
 	f := func(inTenants, inService, where string) {
 		t.Helper()
 		text := `tenants: {directory: {file: t.csv}, ` + inTenants + `},
@@ -243,6 +246,7 @@ services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], ` + inService + `
 }
 
 func TestRenameOfGuardedTenantWaits(t *testing.T) {
+	harness.Thorough(t)
 	f := func(identify, rules string, waits bool) {
 		t.Helper()
 		text := `tenants: {directory: {file: t.csv}, identify: [{path: "` + identify + `"}]}, services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], rules: [` + rules + `]}}`
@@ -266,6 +270,7 @@ func TestRenameOfGuardedTenantWaits(t *testing.T) {
 
 // TestRenamedFieldWaits: to an HTTP directory, a misspelt name is like a field that no tenant has.
 func TestRenamedFieldWaits(t *testing.T) {
+	harness.Thorough(t)
 	text := func(field string) string {
 		return `tenants: {directory: {http: {url: "http://192.0.2.4/{tenant}"}, ` + field + `}}, services: {app: {hosts: [app.test], members: ["192.0.2.2:80"]}}`
 	}

@@ -107,6 +107,7 @@ func TestLoadStart(t *testing.T) {
 
 // TestStartKeepsGuardOfPlan: also after a normal stop or in an upgrade, a plan that is renamed in only one file must not open its tenants.
 func TestStartKeepsGuardOfPlan(t *testing.T) {
+	harness.Thorough(t)
 	f := func(setting, plan, planInFile string, isHeld bool) {
 		t.Helper()
 		t.Setenv("STATE_DIRECTORY", t.TempDir())
@@ -184,6 +185,7 @@ func TestCrashAfterReload(t *testing.T) {
 
 // TestStartKeepsVariables: no default replaces a value whose file is there, but can no longer be read.
 func TestStartKeepsVariables(t *testing.T) {
+	harness.Thorough(t)
 	t.Setenv("STATE_DIRECTORY", t.TempDir())
 	t.Setenv("INVOCATION_ID", "")
 	r := newReloadFixture(t)
@@ -411,6 +413,7 @@ func TestKeysLostSinceLastStart(t *testing.T) {
 
 // TestUpgradeLeavesWaitingTenantsFile: who installs a new version has not checked a file that another program writes.
 func TestUpgradeLeavesWaitingTenantsFile(t *testing.T) {
+	harness.Thorough(t)
 	const tenants = "name,id,plan,active\nacme,1,gold,yes\nbolt,2,,yes\ncore,3,,no\n"
 	f := func(setting string, isHeld bool, edits ...string) {
 		t.Helper()
@@ -450,6 +453,7 @@ services: {app: {hosts: [app.test], domains: {shared: {}, private: {tenants: [bo
 
 // TestCrashKeepsSignatures: only a file beside the configuration has switched them on.
 func TestCrashKeepsSignatures(t *testing.T) {
+	harness.Thorough(t)
 	testCrashKeepsKey(t, "d.pub", "other.pub")
 	testCrashKeepsKey(t, "d@worker.pub", "d.pub")
 }

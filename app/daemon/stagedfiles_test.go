@@ -366,6 +366,7 @@ func TestApplyOfHalfRenamedPlan(t *testing.T) {
 
 // TestRepairByApplyNamesDrops: the change of a command is still in effect, although the damaged file lacks it.
 func TestRepairByApplyNamesDrops(t *testing.T) {
+	harness.Thorough(t)
 	conf := strings.Replace(reloadConf, "tenants: {", "tenants: {plans: {gold: {}}, ", 1)
 	for damaged, why := range map[string]string{"name,id\nacme.com,7\n": `column "plan"`, "name,id\nacme.com,seven,\"\n": "tenants.csv"} {
 		r := newReloadFixture(t)
@@ -399,6 +400,7 @@ func TestRepairByApplyNamesDrops(t *testing.T) {
 
 // TestApplyKnowsFilesInUse: a removal counts while an older file is refused, and a valid change by hand counts at once.
 func TestApplyKnowsFilesInUse(t *testing.T) {
+	harness.Thorough(t)
 	for _, c := range []struct {
 		edit                      order.Edit
 		conf, inUse, next, wanted string

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/app/config"
+	"jetway/test/harness"
 )
 
 // TestReloadKeepsCachedTenants: a reload keeps the cache if the directory is
@@ -132,6 +133,7 @@ func TestReloadRefusesPlanWithoutNumber(t *testing.T) {
 
 // TestLostColumnWaits: an export without it would enable tenants, or end the limits and networks of their plans.
 func TestLostColumnWaits(t *testing.T) {
+	harness.Thorough(t)
 	conf := strings.Replace(reloadConf, "tenants: {", "tenants: {plans: {gold: {allow_from: [10.0.0.0/8]}}, ", 1)
 	r := newReloadFixture(t)
 	f := func(nextConf, tenants, want string) {
@@ -161,6 +163,7 @@ func TestLostColumnWaits(t *testing.T) {
 
 // TestCutLineWaits: a program that writes the file in place can stall or die within a line.
 func TestCutLineWaits(t *testing.T) {
+	harness.Thorough(t)
 	r := newReloadFixture(t)
 	const start, whole = "name,id,active\nacme.com,7,yes\ncask,9,yes\n", "bolt,1045,no\nother,10,yes\n"
 	f := func(before, after, want string) {

@@ -11,10 +11,12 @@ import (
 
 	"jetway/app/admin"
 	"jetway/app/config"
+	"jetway/test/harness"
 )
 
 // TestVariablesStay: no default replaces a value whose file is there, but can no longer be read.
 func TestVariablesStay(t *testing.T) {
+	harness.Thorough(t)
 	r := newReloadFixture(t)
 	file, text := filepath.Join(filepath.Dir(r.path), "environment"), strings.Replace(reloadConf, "a.example.com", `"${TEST_HOST:-a.example.com}"`, 1)
 	f := func(create func() error, isRefused bool) {

@@ -16,6 +16,7 @@ import (
 	"jetway/internal/store/storetest"
 	"jetway/tenant"
 	"jetway/tenant/orders"
+	"jetway/test/harness"
 )
 
 // ballast is a kind whose records only make a copy long.
@@ -67,6 +68,7 @@ const renameRoute = "PATCH /tenants/{tenant}"
 
 // TestOrderAtPeerThatIsBehind: it is for the tenant that has the name now.
 func TestOrderAtPeerThatIsBehind(t *testing.T) {
+	harness.Thorough(t)
 	for route, isRight := range map[string]func(*Call, Response) bool{
 		"POST /tenants/{tenant}/state": func(c *Call, _ Response) bool {
 			return c.Book.Of([]byte("acme"), 2).StateIn("").State == tenant.Suspended && c.Book.Of([]byte("bolt"), 1).StateIn("").State == tenant.Active
@@ -97,6 +99,7 @@ func TestOrderAtPeerThatIsBehind(t *testing.T) {
 
 // TestNameBehindBacklog: no process is new, so the name changes hands twice in changes, each time after many others.
 func TestNameBehindBacklog(t *testing.T) {
+	harness.Thorough(t)
 	f := func(sites [2]string, wasCutOff bool, narrowness, after time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
 			w, a, b := cutOffSites(t, sites[0], sites[1])

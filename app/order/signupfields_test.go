@@ -10,6 +10,7 @@ import (
 	"jetway/balancer"
 	"jetway/tenant"
 	"jetway/tenant/stored"
+	"jetway/test/harness"
 )
 
 // TestHostFollowsRenameAfterImport: the configuration can lack the service of a target for a while.
@@ -90,6 +91,7 @@ func TestSetBesideAQuotaThatIsGone(t *testing.T) {
 }
 
 func TestReplacedHostsCountForTheLimit(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		_, c, _ := pair(t)
 		c.Param = func(Param) string { return "" }

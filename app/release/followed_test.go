@@ -13,6 +13,7 @@ import (
 	"jetway/balancer"
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
+	"jetway/test/harness"
 )
 
 // Configurations, by the servers of their domains. Blue has the tenants.
@@ -95,6 +96,7 @@ func (p *pair) expect(name, want string) {
 }
 
 func TestEndOfFinishedRelease(t *testing.T) {
+	harness.Thorough(t)
 	f := func(name string, scene func(*pair)) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

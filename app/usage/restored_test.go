@@ -15,6 +15,7 @@ import (
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
 	"jetway/tenant/meter"
+	"jetway/test/harness"
 )
 
 // copiedFolder is a Database with what a folder had at one time.
@@ -298,6 +299,7 @@ func TestFetchKeepsTheWarningOfADatabase(t *testing.T) {
 
 // TestLivesWithCopies has lives that are rare among the random ones.
 func TestLivesWithCopies(t *testing.T) {
+	harness.Thorough(t)
 	f := func(name string, hasDatabase bool, play func(l *lives, a, b, c *storetest.Host)) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -415,6 +415,7 @@ func TestFilesThatARestoreHasLostAreAnnounced(t *testing.T) {
 
 // Only the database has the file, and its rows come back with a backup.
 func TestFileWithoutRowsIsAnnouncedLater(t *testing.T) {
+	harness.Thorough(t)
 	for _, announce := range []func(*Keeper, context.Context, Database, func(string) []string) error{(*Keeper).announceGone, (*Keeper).announceLost} {
 		synctest.Test(t, func(t *testing.T) {
 			a := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.UsageRecorded)

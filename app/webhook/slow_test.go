@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"jetway/test/harness"
 )
 
 // oneWorker is a receiver that does one attempt after the other, also those that the sender has given up.
@@ -48,6 +50,7 @@ func TestReceiverWithOneWorker(t *testing.T) {
 
 // TestSlowReceiverCatchesUp: it needs most of the timeout for each event, and new ones take half of its time.
 func TestSlowReceiverCatchesUp(t *testing.T) {
+	harness.Thorough(t)
 	for _, each := range []time.Duration{6 * time.Second, 7 * time.Second, 8 * time.Second, 10 * time.Second, 12 * time.Second, 13 * time.Second} {
 		for _, burst := range []int{3, 8} {
 			synctest.Test(t, func(t *testing.T) {

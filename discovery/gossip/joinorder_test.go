@@ -5,9 +5,12 @@ import (
 	"net"
 	"net/netip"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 func TestFrozenAddressIsJoinedLast(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var addrs []netip.AddrPort
 	var live net.Listener

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"jetway/test/harness"
 )
 
 // serve calls f for each connection, and returns the address.
@@ -151,6 +153,7 @@ func TestNameWithSeveralAddresses(t *testing.T) {
 }
 
 func TestPausedPgBouncer(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	paused := serve(t, func(c net.Conn) {
 		c.Read(make([]byte, 4096))

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 // sqlite3 runs a script in the folder of a database, and returns its lines.
@@ -104,21 +105,23 @@ func TestSameAsSQLite(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	f := func(script, want string) {
-		t.Helper()
-		db := filepath.Join(t.TempDir(), "a.db")
-		sqlite3(t, db, "PRAGMA synchronous=off;\n"+script)
-		if _, err := rows(db); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", script, err, want)
+	synctest.Test(t, func(t *testing.T) {
+		f := func(script, want string) {
+			t.Helper()
+			db := filepath.Join(t.TempDir(), "a.db")
+			sqlite3(t, db, "PRAGMA synchronous=off;\n"+script)
+			if _, err := rows(db); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v, want %q", script, err, want)
+			}
 		}
-	}
-	f("CREATE TABLE u (id);", "no such table: T")
-	f("CREATE TABLE t (id);", "no stored column name")
-	f("CREATE VIEW t AS SELECT 1;", "is a view")
-	f("CREATE TABLE t (id, name, n, late, PRIMARY KEY (name, name COLLATE NOCASE)) WITHOUT ROWID;", "a column twice")
-	f("CREATE TABLE t (id, name, n, late);\n.system mkdir a.db-journal; touch a.db-journal/x", "read its journal") // root can read any file
-	f(".system echo name,id > a.db", "no SQLite database")
-	f("CREATE TABLE t (id, name, n, late);\n.system truncate -s 4096 a.db", "damaged")
+		f("CREATE TABLE u (id);", "no such table: T")
+		f("CREATE TABLE t (id);", "no stored column name")
+		f("CREATE VIEW t AS SELECT 1;", "is a view")
+		f("CREATE TABLE t (id, name, n, late, PRIMARY KEY (name, name COLLATE NOCASE)) WITHOUT ROWID;", "a column twice")
+		f("CREATE TABLE t (id, name, n, late);\n.system mkdir a.db-journal; touch a.db-journal/x", "read its journal") // root can read any file
+		f(".system echo name,id > a.db", "no SQLite database")
+		f("CREATE TABLE t (id, name, n, late);\n.system truncate -s 4096 a.db", "damaged")
+	})
 }
 
 // After a checkpoint, the log is written again from its beginning, so it keeps its size. Its time can be coarse.
@@ -202,9 +205,11 @@ func TestWriterInTransaction(t *testing.T) {
 			db := filepath.Join(t.TempDir(), "a.db")
 			committed := sqlite3(t, db, "PRAGMA synchronous=off; CREATE TABLE t (id, name, n, late); INSERT INTO t VALUES (1, 'a', 0, 0); SELECT * FROM t;")
 			whileWriting(t, db, script)
-			if got, err := rows(db); !errors.Is(err, want) || err == nil && !slices.Equal(got, committed) {
-				t.Errorf("%.40q, %v", got, err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				if got, err := rows(db); !errors.Is(err, want) || err == nil && !slices.Equal(got, committed) {
+					t.Errorf("%.40q, %v", got, err)
+				}
+			})
 		})
 	}
 	for _, mode := range []string{"memory", "off", "delete"} {

@@ -10,10 +10,12 @@ import (
 
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
+	"jetway/test/harness"
 )
 
 // TestTenantsComeLast: a copy is too large to be held, and either side can have begun it.
 func TestTenantsComeLast(t *testing.T) {
+	harness.Thorough(t)
 	for _, caller := range []string{"a", "b", "both"} {
 		synctest.Test(t, func(t *testing.T) {
 			const n = 300
@@ -49,6 +51,7 @@ func TestTenantsComeLast(t *testing.T) {
 
 // TestCopyOverNarrowLink: at 40 KB per second, a message of the largest size would outlast its call.
 func TestCopyOverNarrowLink(t *testing.T) {
+	harness.Thorough(t)
 	f := func(count, size int, compares bool) {
 		t.Helper()
 		scene(t, false, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
@@ -103,6 +106,7 @@ func TestBrokenCopyChangesNothing(t *testing.T) {
 
 // TestCopyHasOrdersOfItsOwnTime: both sides give orders and then add tenants while they compare.
 func TestCopyHasOrdersOfItsOwnTime(t *testing.T) {
+	harness.Thorough(t)
 	scene(t, true, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
 		w.Distance.Store(int64(100 * time.Millisecond))
 		for round := range 30 {

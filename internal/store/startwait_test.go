@@ -9,10 +9,12 @@ import (
 
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
+	"jetway/test/harness"
 )
 
 // TestRequestsWaitForLongCopy: an old folder needs longer than the usual wait for what it has missed, and the link can break meanwhile.
 func TestRequestsWaitForLongCopy(t *testing.T) {
+	harness.Thorough(t)
 	for _, source := range []string{"peer", "site", "database"} {
 		for _, breaks := range []bool{false, true} {
 			t.Run(fmt.Sprint(source, " breaks ", breaks), func(t *testing.T) {

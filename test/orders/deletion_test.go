@@ -123,11 +123,9 @@ func (b *balancer) metric(name string) string {
 
 // TestDeletion: a name that returns inherits nothing, with every kind of directory.
 func TestDeletion(t *testing.T) {
+	harness.Thorough(t)
 	for name, open := range directories() {
 		t.Run(name, func(t *testing.T) {
-			if name != "CSV" {
-				harness.Thorough(t)
-			}
 			t.Parallel()
 			d := open(t)
 			var served atomic.Int64

@@ -150,6 +150,7 @@ func TestAWSOverlappingOrders(t *testing.T) {
 
 // TestAWSRepeats: other orders come between an order that has failed and its repeat.
 func TestAWSRepeats(t *testing.T) {
+	harness.Thorough(t)
 	fake := harness.StartAWS(t)
 	fake.Use(t)
 	var d *awsDriver

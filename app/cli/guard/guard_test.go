@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -18,27 +19,28 @@ import (
 // TestSecondGuard: a second guard with the same track file ends with an error and
 // leaves the file as it is. Otherwise keepalived would move the address.
 func TestSecondGuard(t *testing.T) {
-	t.Parallel()
-	track := filepath.Join(t.TempDir(), "lb1.track")
-	if err := os.WriteFile(track, nil, 0o644); err != nil { // of an earlier version
-		t.Fatal(err)
-	}
-	first := guard{trackPath: track, log: zerolog.Nop()}
-	if err := first.lockTrackFile(); err != nil {
-		t.Fatal(err)
-	}
-	defer first.lock.Close()
-	if info, err := os.Stat(track); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("other users can lock the track file: %v %v", info.Mode(), err)
-	}
-	first.writeReady(true)
-	second := guard{trackPath: track, log: zerolog.Nop()}
-	if _, err := second.run(nil); err == nil || !strings.Contains(err.Error(), "another \"jetway guard\"") {
-		t.Errorf("the second one ends with %v", err)
-	}
-	if b, err := os.ReadFile(track); string(b) != standby.TrackReady {
-		t.Errorf("the track file has %q, %v", b, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		track := filepath.Join(t.TempDir(), "lb1.track")
+		if err := os.WriteFile(track, nil, 0o644); err != nil { // of an earlier version
+			t.Fatal(err)
+		}
+		first := guard{trackPath: track, log: zerolog.Nop()}
+		if err := first.lockTrackFile(); err != nil {
+			t.Fatal(err)
+		}
+		defer first.lock.Close()
+		if info, err := os.Stat(track); err != nil || info.Mode().Perm() != 0o600 {
+			t.Errorf("other users can lock the track file: %v %v", info.Mode(), err)
+		}
+		first.writeReady(true)
+		second := guard{trackPath: track, log: zerolog.Nop()}
+		if _, err := second.run(nil); err == nil || !strings.Contains(err.Error(), "another \"jetway guard\"") {
+			t.Errorf("the second one ends with %v", err)
+		}
+		if b, err := os.ReadFile(track); string(b) != standby.TrackReady {
+			t.Errorf("the track file has %q, %v", b, err)
+		}
+	})
 }
 
 // TestGuardChecksKeepalived: there is an error in the log if keepalived has another track file.
