@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"gopkg.in/yaml.v3"
@@ -182,8 +183,9 @@ func textKind(name string, parse func(string) (string, error)) kind { return new
 // patternKind returns a kind for texts of at most so many bytes that match a
 // regular expression.
 func patternKind(name string, most int, pattern, expected string) kind {
+	compiled := sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile("^(?:" + pattern + ")$") })
 	return textKind(name, func(s string) (string, error) {
-		if ok, err := regexp.MatchString("^(?:"+pattern+")$", s); !ok || err != nil || len(s) > most {
+		if len(s) > most || !compiled().MatchString(s) {
 			return "", want(expected)
 		}
 		return s, nil
