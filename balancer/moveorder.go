@@ -40,7 +40,7 @@ func (t *Table) PlanMove(o MoveOrder) (c MoveChange, err error) {
 		}
 	}
 	if c.Ended = p.waitingToUndo(); c.Ended != nil {
-		c.Notes = []string{"the move has ended, so the tenant has its configured place if the service returns"}
+		c.Notes = []string{"without the move, the tenant has its configured place if the service returns"}
 		return c, nil
 	}
 	if err := p.make(); err != nil {
