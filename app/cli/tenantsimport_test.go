@@ -100,6 +100,7 @@ services: {app: {hosts: [app.test], members: ["10.0.0.1:80"]}}`), filepath.Join(
 }
 
 func TestImportIntoFileWarns(t *testing.T) {
+	harness.Thorough(t)
 	for table, want := range map[string]string{"acme,1,typo\n": `no domain is called "typo"`, "acme,1": "may be cut off", "İzmir,1,\n": `counts as "izmir"`} {
 		file := writeConf(t, goodConf+"tenants: {directory: {file: tenants.csv, domain_column: cell}}\n")
 		more := filepath.Join(t.TempDir(), "more.csv")

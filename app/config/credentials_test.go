@@ -123,6 +123,7 @@ func TestWarningsOfLogins(t *testing.T) {
 
 // TestVerifyCAWithoutAuthority: psql refuses it, and lib/pq takes the authorities of the system.
 func TestVerifyCAWithoutAuthority(t *testing.T) {
+	harness.Thorough(t)
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	f := func(settings string, want bool) {

@@ -40,7 +40,14 @@ func fieldComments(t *testing.T, pkg string) map[string]string {
 	}
 	comments := map[string]string{}
 	for _, file := range files {
-		f, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.ParseComments|parser.SkipObjectResolution)
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.HasSuffix(file, "_test.go") || !bytes.Contains(text, []byte(`key:"`)) {
+			continue
+		}
+		f, err := parser.ParseFile(token.NewFileSet(), file, text, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -394,6 +401,7 @@ func TestSchemaTakesSpellingsOfParser(t *testing.T) {
 // TestExamples parses every YAML example of the documentation that is a whole
 // file.
 func TestExamples(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	pages, err := filepath.Glob("../../docs/*.md")
 	if err != nil {

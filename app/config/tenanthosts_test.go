@@ -10,6 +10,7 @@ import (
 
 // TestHostsBesideThoseOfTenants: a warning names such a host, and no new tenant gets its name.
 func TestHostsBesideThoseOfTenants(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := func(service, name, taken, warning string) {
 		t.Helper()

@@ -96,6 +96,7 @@ func TestCacheEndsProof(t *testing.T) {
 
 // TestProofOfTenantWithoutID: it stays when the tenant gets an ID, but a deleted one leaves it to no other with its name.
 func TestProofOfTenantWithoutID(t *testing.T) {
+	harness.Thorough(t)
 	deletion := "#deleted acme/0/" + time.Now().UTC().Format(time.RFC3339) + "\n"
 	for comment, want := range map[string]bool{"": true, deletion: false} {
 		dir := t.TempDir()

@@ -178,6 +178,7 @@ func TestRollbackLoadsNoRefusedFile(t *testing.T) {
 
 // TestApplyOfOtherFileNamesDrops: a configuration that names another file drops the changes of commands, too.
 func TestApplyOfOtherFileNamesDrops(t *testing.T) {
+	harness.Thorough(t)
 	f := func(yaml string, isSent bool, want string) {
 		t.Helper()
 		r := newReloadFixture(t)
@@ -297,6 +298,7 @@ func TestApplyOfOtherKeysFileNamesDrops(t *testing.T) {
 
 // TestEditsStayUntilAllHaveCommitted: if the command is killed before that, a peer can apply its own files.
 func TestEditsStayUntilAllHaveCommitted(t *testing.T) {
+	harness.Thorough(t)
 	for _, isEditedAgain := range []bool{false, true} {
 		r := newReloadFixture(t)
 		path, edit := filepath.Join(filepath.Dir(r.path), "tenants.csv"), order.Edit{Command: "set", Tenants: []string{"acme.com"}}

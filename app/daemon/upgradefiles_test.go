@@ -7,10 +7,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"jetway/test/harness"
 )
 
 // TestCatchUpBeforeTakeover: a new process takes over with the files as they are, or not at all.
 func TestCatchUpBeforeTakeover(t *testing.T) {
+	harness.Thorough(t)
 	const whole = "name,id,active\nacme.com,7,true\nb,2,false\nc,3,true\nd,4,true\n"
 	for _, c := range []struct{ read, now, confNow, want string }{
 		{read: whole, now: whole + "e,5,true\n"},

@@ -84,6 +84,7 @@ func (l *lives) checkWithAllBack() {
 // TestRandomLives: a bill counts no request twice, lacks none without saying so, and has all that exist when all are back.
 // A third of the lives have no database, a third have one, and the others change between both. Some have clones.
 func TestRandomLives(t *testing.T) {
+	harness.Thorough(t)
 	harness.Play(t, 12, func(t *testing.T, seed uint64) {
 		random, began := rand.New(rand.NewPCG(seed, 1)), time.Now()
 		chance := random.IntN

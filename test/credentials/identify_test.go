@@ -96,6 +96,7 @@ func requireNoSecret(t *testing.T, j *harness.Jetway, secrets ...string) {
 }
 
 func TestTokens(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	i, second := startIssuer(t), startIssuer(t)
 	s := start(t, "shared private closed", fmt.Sprintf(`

@@ -376,6 +376,7 @@ func TestHTTP2NoRequestIsLost(t *testing.T) {
 
 // TestHTTP2SmallBesideLarge: a small response does not wait for the end of a large one.
 func TestHTTP2SmallBesideLarge(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const size = 256 << 20
 	s := startSite(t, func(c *harness.MemberConn, r *harness.Request) {

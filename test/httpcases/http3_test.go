@@ -309,6 +309,7 @@ func TestHTTP3Addresses(t *testing.T) {
 
 // TestHTTP3Certificates: client certificates and strict_sni work as over TCP, and a resumed session has no 0-RTT.
 func TestHTTP3Certificates(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, _ := startHTTP3(t, nil, "", "key.pem}]", "key.pem}], client_ca_file: cert.pem, require_client_cert: true, strict_sni: true")
 	pair, err := tls.LoadX509KeyPair(s.Dir+"/cert.pem", s.Dir+"/key.pem")

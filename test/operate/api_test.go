@@ -258,6 +258,7 @@ func pattern(paths map[string]map[string]any, path string) string {
 
 // TestTokens: what each token allows, and how commands send theirs.
 func TestTokens(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	file := tokenFile(t, "ops 0123456789abcdef-ops\nboard 0123456789abcdef-board read\n")
 	s := start(t, fmt.Sprintf(", token_file: %q", file), "")

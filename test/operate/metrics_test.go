@@ -19,6 +19,7 @@ import (
 // TestContrib: rules and dashboard use only metrics that exist. In the full form,
 // promtool accepts the alert rules and the metrics.
 func TestContrib(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := start(t, "", "")
 	s.ask(t, "GET /t/acme/ HTTP/1.1\r\nHost: "+host+"\r\n\r\n")

@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"jetway/app/daemon"
 	"jetway/test/harness"
 )
 
@@ -272,13 +271,14 @@ services:
 	s.mustRun("/usr/local/bin/jetway", "upgrade")
 	finishNew := begin()
 	s.mustRun("systemctl", "stop", "--no-block", "jetway")
-	time.Sleep(2 * daemon.SameSignalTime) // so that another signal would count
+	const sameSignalTime = 500 * time.Millisecond // as in package daemon, which would double the time to link these tests
+	time.Sleep(2 * sameSignalTime)                // so that another signal would count
 	finishNew()
 	harness.Eventually(t, "the new process has done its work", func() bool {
 		_, err := s.run("/usr/local/bin/jetway", "members")
 		return err != nil
 	})
-	time.Sleep(daemon.SameSignalTime) // nothing shows that no signal comes
+	time.Sleep(sameSignalTime) // nothing shows that no signal comes
 	finishOld()
 	s.mustRun("systemctl", "stop", "jetway")
 	s.mustRun("systemctl", "start", "jetway")

@@ -142,6 +142,7 @@ func TestEmbeddedDirectory(t *testing.T) {
 
 // TestStateFolder: drains and weights survive a crash, damaged files are kept, and newer ones stop the start.
 func TestStateFolder(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t, "")
 	damaged := []string{"node", "cookie.key", "moves.json", "members.json", "overrides.json", "certificates/a.test.json"}
