@@ -237,7 +237,7 @@ func TestCacheConditionsAndRanges(t *testing.T) {
 	for wanted, want := range map[string]string{"3-4": "3-4/13\nContent-Length: 2\n", "-2": "11-12/13\n", "-99": "0-12/13\n", "12-": "12-12/13\n", "5-999\nIf-Range: \"v\"": "5-12/13\n", "13-": "*/13\n"} {
 		p.expect(t, "GET /\nRange: bytes="+wanted, "Content-Range: bytes "+want)
 	}
-	p.expect(t, "GET /\nRange: bytes=3-4", "HTTP/1.1 206 ", "\n\n01", "!012")
+	p.expect(t, "GET /\nRange: bytes=3-4", "HTTP/1.1 206 ", "\n\n01", "!\n\n012")
 	p.expect(t, "HEAD /", "; hit", "Content-Length: 13\n", "!<1>")
 
 	p.expect(t, "GET /\nAccept-Encoding: gzip", "stored", "Content-Encoding: gzip")

@@ -228,7 +228,7 @@ func TestLoginAtOtherSpellingOfHost(t *testing.T) {
 			}
 		}})
 	for _, host := range []string{"app.test", "app.test.", "app.test.:80", "APP.Test", "APP.TEST.:80", "app.test:"} {
-		s.want("GET "+host+"/", "status 401", "!9303")
+		s.want("GET "+host+"/", "status 401", "!:9303", "!X-Port")
 	}
 }
 
