@@ -78,7 +78,7 @@ func (b *build) binary(platform string) string {
 	path := filepath.Join(b.work, platform, "jetway")
 	if _, err := os.Stat(path); err != nil {
 		b.step("building the program for %s", platform)
-		b.run(platform, "go", "build", "-trimpath", "-buildvcs=true", "-ldflags=-s -w", "-o", path, ".")
+		b.run(platform, "go", "build", "-trimpath", "-buildvcs=true", "-gcflags=all=-dwarf=false", "-ldflags=-s -w", "-o", path, ".")
 	}
 	return path
 }

@@ -39,7 +39,7 @@ func LastRelease(t testing.TB) (name, binary string) {
 	dir := t.TempDir()
 	// With these flags, the go command finds the standard library in the cache, because the test of the release files builds it, too.
 	// The other libraries have older versions, and compile faster without inlining.
-	build := exec.Command("sh", "-c", `git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2" && cd "$2" && go run -trimpath -gcflags="all=-l -dwarf=false" -gcflags=std= -exec cp . "$2/last"`, "sh", name, dir)
+	build := exec.Command("sh", "-c", `git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2" && cd "$2" && go run -trimpath -gcflags="all=-l -dwarf=false" -gcflags=std=-dwarf=false -exec cp . "$2/last"`, "sh", name, dir)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if _, err := compile(name, build); err != nil {
 		t.Fatal(err)
