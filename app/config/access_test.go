@@ -111,7 +111,7 @@ func TestCostOfRules(t *testing.T) {
 	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	cost := func(rule string, rules, domains int) float64 {
-		text := "domains: {d: {}"
+		text := "domains: {d: {}, own: {tenants: [own]}"
 		for i := range domains {
 			text += fmt.Sprintf(", d%d: {tenants: [t%d]}", i, i)
 		}
@@ -125,9 +125,10 @@ func TestCostOfRules(t *testing.T) {
 			}
 		})
 	}
-	for _, rule := range []string{"path: /old/#, redirect_to: /new/#", "path: /a, query_params: {id: '#'}, LOGIN", "path: /#, domain: d"} {
-		one, rules, domains := cost(rule, 100, 0), cost(rule, 400, 0), cost(rule, 1, 30)
-		if both := cost(rule, 100, 30); rules > 4.5*one || both > 1.2*(one+domains) {
+	for _, rule := range []string{"path: /old/#, redirect_to: /new/#", "path: /a, query_params: {id: '#'}, LOGIN", "path: /#, domain: d", "path: /#, domain: own, LOGIN"} {
+		always := cost(rule, 1, 0)
+		one, rules, domains := cost(rule, 100, 0)-always, cost(rule, 400, 0)-always, cost(rule, 1, 30)-always
+		if both := cost(rule, 100, 30) - always; rules > 4.5*one || both > 1.2*(one+domains) {
 			t.Errorf("{%s}: 100 rules need %g, 400 need %g, 30 domains %g, and 100 rules above them %g", rule, one, rules, domains, both)
 		}
 	}

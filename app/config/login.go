@@ -60,9 +60,15 @@ func (d *decoder) warnOfInheritedUsers(at *yaml.Node, s *filter.BasicAuth) {
 // loginHeadersByPool returns the headers in which logins tell the members of a pool who the client is.
 func (c *Config) loginHeadersByPool(clusters []balancer.ClusterConfig) map[balancer.ClusterID][]string {
 	ofAll, ofService, ofPool := c.claimHeadersOfAll(), map[string][]string{}, map[balancer.ClusterID][]string{}
+	ofRules := map[*filter.Rule][]string{} // many clusters inherit the same long list
 	for i := range clusters {
 		service, filters := clusters[i].Service, c.filters[clusters[i].Key]
-		ofService[service] = union(ofService[service], filters.LoginHeaders(), ofAll)
+		first := firstRule(filters.Rules)
+		if _, isKnown := ofRules[first]; !isKnown {
+			ofRules[first] = (&filter.Config{Rules: filters.Rules}).LoginHeaders()
+		}
+		filters.Rules = nil
+		ofService[service] = union(ofService[service], filters.LoginHeaders(), ofRules[first], ofAll)
 	}
 	ofDomain := map[string][]string{}
 	for i := range clusters {

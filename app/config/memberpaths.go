@@ -37,18 +37,13 @@ type door struct {
 	rule *rulePaths
 }
 
-// memberPath is a path as the members of a cluster get it.
-type memberPath struct {
-	cluster balancer.ClusterID
-	path    string
-}
-
 // guardedPath is an example of what a rule or a host pattern keeps clients from.
 type guardedPath struct {
-	memberPath
-	door          // its rule is none if the pattern keeps them out
-	public string // the path in the client's request
-	keys   []string
+	members *reach
+	path    string // as they get it
+	door           // its rule is none if the pattern keeps them out
+	public  string // the path in the client's request
+	keys    []string
 
 	isOfService bool // the keys are those of a whole service, so only the doors of other services can lack them
 }
@@ -65,12 +60,17 @@ type entrances struct {
 	accessSide
 	patterns map[string]*entrance
 	list     []*entrance                        // without those that only repeat another one
-	doors    map[memberPath][]door              // by the folder that members get
 	byPool   map[balancer.ClusterID][]*entrance // of list
+
+	reaches     map[reachKey]*reach
+	withDoors   map[balancer.ClusterID][]*reach // by pool
+	meetings    map[*reach][]*reach
+	protections map[*balancer.ClusterConfig]string
 }
 
 func newEntrances(c *Config) *entrances {
-	all := &entrances{accessSide: newAccessSide(c), patterns: map[string]*entrance{}, doors: map[memberPath][]door{}, byPool: map[balancer.ClusterID][]*entrance{}}
+	all := &entrances{accessSide: newAccessSide(c), patterns: map[string]*entrance{}, byPool: map[balancer.ClusterID][]*entrance{},
+		reaches: map[reachKey]*reach{}, withDoors: map[balancer.ClusterID][]*reach{}, meetings: map[*reach][]*reach{}, protections: map[*balancer.ClusterConfig]string{}}
 	finders, hasPaths := map[*RuleAccess]*ruleFinder{}, map[string]bool{}
 	for i := range c.Clusters {
 		cl := &c.Clusters[i]
@@ -98,27 +98,11 @@ func newEntrances(c *Config) *entrances {
 				all.byPool[cl.Key.Pool()] = append(all.byPool[cl.Key.Pool()], e)
 			}
 			for _, r := range e.rules.doors {
-				d := door{e, r}
-				for _, to := range all.membersOf(d) {
-					key := memberPath{to.Key.Pool(), d.memberFolder()}
-					all.doors[key] = append(all.doors[key], d)
-				}
+				all.addDoor(door{e, r})
 			}
 		}
 	}
 	return all
-}
-
-// membersOf returns the clusters to which a door leads.
-func (all *entrances) membersOf(d door) (list []*balancer.ClusterConfig) {
-	for _, c := range d.clusters {
-		for _, to := range all.targets(c, d.rule.Rule) {
-			if to.HasDomain() && !slices.Contains(list, to) {
-				list = append(list, to)
-			}
-		}
-	}
-	return list
 }
 
 // at returns the pattern that takes a path at a host name; nil: none.
@@ -144,18 +128,18 @@ func foldersOf(path string) []string {
 
 // guardedPaths returns examples for all rules and patterns that keep clients out.
 func (all *entrances) guardedPaths() (list []*guardedPath) {
-	add := func(guard door, members []*balancer.ClusterConfig, public, path string, keys []string) {
-		for _, c := range members {
-			list = append(list, &guardedPath{memberPath{c.Key.Pool(), path}, guard, public, keys, false})
+	add := func(guard door, members []*reach, public, path string, keys []string) {
+		for _, r := range members {
+			list = append(list, &guardedPath{r, path, guard, public, keys, false})
 		}
 	}
 	for _, e := range all.list {
 		usual := door{e, e.rules.none}
 		for _, r := range e.rules.guards {
 			d := door{e, r}
-			members := all.membersOf(d)
-			if r.Filters.Logins() == nil { // it is there to take these paths from the usual members
-				members = append(members, all.membersOf(usual)...)
+			members := []*reach{all.reachOf(d)}
+			if r.Filters.Logins() == nil && all.reachOf(usual) != members[0] { // it is there to take these paths from the usual members
+				members = append(members, all.reachOf(usual))
 			}
 			for _, public := range r.examples(e.folder) {
 				if path, ok := d.forMember(public); ok && keyCovers(strings.ToLower(e.folder), strings.ToLower(public)) && (e.rewrite.Full == "" || r.Filters.URLRewrite != nil) {
@@ -174,7 +158,7 @@ func (all *entrances) guardedPaths() (list []*guardedPath) {
 		wide := door{above, above.rules.none}
 		keys := slices.DeleteFunc(all.keysOf(usual, e.clusters[0]), func(key string) bool { return slices.Contains(all.keysOf(wide, above.clusters[0]), key) })
 		if path, _ := wide.forMember(e.folder); len(keys) > 0 {
-			add(usual, append(all.membersOf(wide), all.membersOf(usual)...), e.folder, path, keys)
+			add(usual, []*reach{all.reachOf(wide), all.reachOf(usual)}, e.folder, path, keys)
 		}
 	}
 	return list
@@ -198,7 +182,7 @@ func (all *entrances) pathsOfService(usual door) (list []*guardedPath) {
 		for _, public := range folders {
 			public = cmp.Or(public, "/")
 			if path, ok := usual.forMember(public); ok {
-				list = append(list, &guardedPath{memberPath{c.Key.Pool(), path}, usual, public, keys, true})
+				list = append(list, &guardedPath{newReach(c), path, usual, public, keys, true})
 			}
 		}
 	}
@@ -231,15 +215,17 @@ func (all *entrances) sideDoors(guarded []*guardedPath) (list []sideDoor) {
 	seen := map[finding]bool{}
 	for _, g := range guarded {
 		for _, folder := range foldersOf(g.path) {
-			for _, d := range all.doors[memberPath{g.cluster, folder}] {
-				if g.isOfService && d.clusters[0].Service == g.clusters[0].Service {
-					continue
-				}
-				for _, public := range d.publicPaths(g.path) {
-					taken, keys := all.missedKeys(d, public, g)
-					for _, key := range keys {
-						if f := (finding{taken, g.door, key}); !seen[f] {
-							seen[f], list = true, append(list, sideDoor{taken, g, public, key})
+			for _, r := range all.meeting(g.members) {
+				for _, d := range r.doors[folder] {
+					if g.isOfService && d.clusters[0].Service == g.clusters[0].Service {
+						continue
+					}
+					for _, public := range d.publicPaths(g.path) {
+						taken, keys := all.missedKeys(d, public, g)
+						for _, key := range keys {
+							if f := (finding{taken, g.door, key}); !seen[f] {
+								seen[f], list = true, append(list, sideDoor{taken, g, public, key})
+							}
 						}
 					}
 				}
@@ -250,33 +236,52 @@ func (all *entrances) sideDoors(guarded []*guardedPath) (list []sideDoor) {
 }
 
 // missedKeys returns the door that a request for a public path really takes, and the keys of g without which it gets to that path.
-func (all *entrances) missedKeys(d door, public string, g *guardedPath) (_ door, missed []string) {
+func (all *entrances) missedKeys(d door, public string, g *guardedPath) (taken door, missed []string) {
 	isSame := public == g.public && (d.pattern == g.pattern || d.rules == g.rules && !g.rule.isNone || g.rule.isNone && slices.Contains(widerNames(d.name), g.name))
 	if isSame || all.at(d.name, public) != d.entrance { // checkAccess and checkHostAccess judge the first
 		return d, nil
 	}
-	d.rule = d.rules.find(public, d.rule, g.rule)
-	members := all.membersOf(d)
-	i := slices.IndexFunc(members, func(c *balancer.ClusterConfig) bool { return c.Key.Pool() == g.cluster })
-	if path, ok := d.forMember(public); !ok || path != g.path || i < 0 || d.rule.responds {
-		return d, nil
+	taken = door{d.entrance, d.rules.find(public, d.rule, g.rule)}
+	if path, ok := taken.forMember(public); !ok || path != g.path || taken.rule.responds {
+		return taken, nil
 	}
-	has := all.keysOf(d, members[i])
+	members, seen := all.reachOf(taken), map[string]bool{}
+	for _, pool := range all.reachOf(d).common(g.members) {
+		if to := members.clusters[pool]; to != nil && !seen[all.protection(to)] {
+			seen[all.protection(to)] = true
+			missed = append(missed, all.missedAt(to, taken, public, g)...)
+		}
+	}
+	return taken, missed
+}
+
+// protection returns a text that is the same for all clusters between which missedAt sees no difference.
+func (all *entrances) protection(c *balancer.ClusterConfig) string {
+	if all.protections[c] == "" {
+		own := all.filters[c.Key]
+		all.protections[c] = fmt.Sprint(own.Guards(), len(c.AllowFrom) > 0, len(c.Listeners) > 0)
+	}
+	return all.protections[c]
+}
+
+// missedAt is missedKeys for one cluster behind the door.
+func (all *entrances) missedAt(to *balancer.ClusterConfig, d door, public string, g *guardedPath) []string {
+	has := all.keysOf(d, to)
 	if slices.Contains(has, "respond") {
-		return d, nil
+		return nil
 	}
 	// The new path is judged again for each request, see balancer.Table.CheckRewrite.
 	if public != g.path {
 		if e := all.at(d.name, g.path); e != nil && g.rule.isNone && e.pattern == g.pattern {
-			return d, nil
+			return nil
 		}
 		if r := d.rules.find(g.path, g.rule, g.rule); r.guardKeys != nil && !r.paths().Match([]byte(public)) && d.rule.Route.Portions() == nil && d.rule.Route.SubDomain == "" {
 			has = append(has, slices.DeleteFunc(slices.Clone(r.guardKeys), func(key string) bool { return switchesOff(&d.rule.Filters, key) })...)
-			return d, slices.DeleteFunc(slices.Clone(g.keys), func(key string) bool { return slices.Contains(has, key) || slices.Contains(has, "respond") })
+			return slices.DeleteFunc(slices.Clone(g.keys), func(key string) bool { return slices.Contains(has, key) || slices.Contains(has, "respond") })
 		}
 	}
-	other := balancer.LostGuards(g.rule.Filters.Guards(), all.guards(members[i], d.rule.Rule))
-	return d, slices.DeleteFunc(slices.Clone(g.keys), func(key string) bool {
+	other := balancer.LostGuards(g.rule.Filters.Guards(), all.guards(to, d.rule.Rule))
+	return slices.DeleteFunc(slices.Clone(g.keys), func(key string) bool {
 		return slices.Contains(has, key) && (!slices.Contains(other, key) || mentions(&d.rule.Filters, key))
 	})
 }

@@ -102,6 +102,10 @@ func (d *detour) othersText() string {
 // check checks the domains and sub-domains of a list of rules, which the users have. It sets Restricted.
 func (w *ruleWays) check(rules filter.Rules, users []*clusterAt) map[*filter.Rule]*way {
 	ways, known := map[*filter.Rule]*way{}, map[string]*way{}
+	byDomain := map[string][]*clusterAt{}
+	for _, c := range users {
+		byDomain[c.Key.Domain] = append(byDomain[c.Key.Domain], c)
+	}
 	for i := range rules {
 		r := &rules[i]
 		at := cmp.Or(w.d.at(&r.Route.Split), w.d.at(&r.Route.Domain), w.d.at(r))
@@ -119,7 +123,7 @@ func (w *ruleWays) check(rules filter.Rules, users []*clusterAt) map[*filter.Rul
 			continue
 		}
 		if known[key] == nil || !known[key].isValid {
-			known[key] = w.find(r, at, users)
+			known[key] = w.find(r, at, users, byDomain)
 		}
 		ways[r], r.Restricted = known[key], known[key].restricted
 		for _, u := range ways[r].uneven {
@@ -132,14 +136,14 @@ func (w *ruleWays) check(rules filter.Rules, users []*clusterAt) map[*filter.Rul
 	return ways
 }
 
-func (w *ruleWays) find(r *filter.Rule, at *yaml.Node, users []*clusterAt) *way {
+func (w *ruleWays) find(r *filter.Rule, at *yaml.Node, users []*clusterAt, byDomain map[string][]*clusterAt) *way {
 	found, split := &way{isValid: true}, r.Route.Portions()
 	lists := func(c *clusterAt) bool {
 		return slices.ContainsFunc(split, func(p balancer.Portion) bool { return p.Domain == c.Key.Domain })
 	}
 	onlyShared := slices.ContainsFunc(users, func(c *clusterAt) bool { return c.TenantRanges.HasWildcard() && lists(c) })
 	for _, c := range users {
-		targets, ok := w.targetsOfSplit(r, at, c, users)
+		targets, ok := w.targetsOfSplit(r, at, c, byDomain)
 		if name := r.Route.SubDomain; name != "" {
 			other := w.all[clusterOfService{c.Service, balancer.ClusterID{Domain: c.Key.Domain, SubDomain: name}}]
 			if other != nil && c.HasDomain() {
@@ -242,13 +246,12 @@ func leadsAsMeant(r, guard *filter.Rule, ways map[*filter.Rule]*way, users []*cl
 }
 
 // targetsOfSplit returns the clusters to which the domains of a rule take the requests for the hosts of c. ok is false if one is missing.
-func (w *ruleWays) targetsOfSplit(r *filter.Rule, at *yaml.Node, c *clusterAt, users []*clusterAt) (targets []*clusterAt, ok bool) {
+func (w *ruleWays) targetsOfSplit(r *filter.Rule, at *yaml.Node, c *clusterAt, byDomain map[string][]*clusterAt) (targets []*clusterAt, ok bool) {
 	for _, p := range r.Route.Portions() {
 		id := balancer.ClusterID{Domain: p.Domain, SubDomain: cmp.Or(r.Route.SubDomain, balancer.DefaultSubDomain)}
+		users := byDomain[p.Domain]
 		for _, host := range c.Hosts {
-			i := slices.IndexFunc(users, func(other *clusterAt) bool {
-				return other.Key.Domain == p.Domain && other.Service == c.Service && slices.Contains(other.Hosts, host)
-			})
+			i := slices.IndexFunc(users, func(other *clusterAt) bool { return other.Service == c.Service && slices.Contains(other.Hosts, host) })
 			target := w.all[clusterOfService{c.Service, id}]
 			switch {
 			case i >= 0 && r.Route.SubDomain == "":
