@@ -111,7 +111,7 @@ func (d *decoder) section(s *key, n *yaml.Node, v reflect.Value) {
 	}
 	d.renameOldKeys(s, n)
 	d.rejectUnknownKeys(s, n)
-	for _, k := range s.keys {
+	for _, k := range s.keys() {
 		switch at := valueOf(n, k.name); {
 		case k.name[0] == '<':
 			d.namedSections(s, k, n, v)
@@ -128,7 +128,7 @@ func (d *decoder) section(s *key, n *yaml.Node, v reflect.Value) {
 
 // rejectUnknownKeys reports keys that are unknown.
 func (d *decoder) rejectUnknownKeys(s *key, n *yaml.Node) {
-	if slices.ContainsFunc(s.keys, func(k *key) bool { return k.name[0] == '<' }) {
+	if slices.ContainsFunc(s.keys(), func(k *key) bool { return k.name[0] == '<' }) {
 		return
 	}
 	for name, value := range entries(n) {
@@ -182,7 +182,7 @@ func (d *decoder) plainValue(k *key, n *yaml.Node, v reflect.Value) {
 	case k.isList:
 		d.list(k, n, field)
 		return
-	case len(k.keys) == 0:
+	case !k.isSection():
 		if !d.scalar(k, d.joinList(k, n), field) && k.kind.name == "tenant range" {
 			field.SetZero() // the default could overlap with other domains
 		}
@@ -265,7 +265,7 @@ func (d *decoder) list(k *key, n *yaml.Node, field reflect.Value) {
 	for _, value := range n.Content {
 		element := list.Index(length)
 		switch {
-		case len(k.keys) == 0:
+		case !k.isSection():
 			if !d.scalar(k, value, element) || !d.isAllowed(k, value, element, first) {
 				continue
 			}

@@ -94,7 +94,7 @@ func TestElasticMalformed(t *testing.T) {
 	f("AUTOSCALE", "wait: {bytes: |64}", `"64" is wrong for "bytes"`, "size")
 
 	var names []string
-	for _, k := range keysOf(reflect.TypeFor[block]()).child("autoscale.driver").keys {
+	for _, k := range keysOf(reflect.TypeFor[block]()).child("autoscale.driver").keys() {
 		names = append(names, k.name)
 	}
 	slices.Sort(names)

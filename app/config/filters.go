@@ -34,7 +34,7 @@ func (d *decoder) filter(k *key, n *yaml.Node, v reflect.Value) {
 	switch {
 	case word == "off", word == "false": // Helm turns off into false
 		field.SetZero()
-	case field.Kind() == reflect.Pointer && len(k.keys) > 0:
+	case field.Kind() == reflect.Pointer && k.isSection():
 		d.filterSection(k, n, word, field)
 	default:
 		d.plainValue(k, n, v)
@@ -96,11 +96,12 @@ func (d *decoder) filterSection(k *key, n *yaml.Node, word string, field reflect
 // withoutRequired returns a section like s whose own keys can all be missing.
 func (s *key) withoutRequired() *key {
 	other := *s
-	other.keys = nil
-	for _, k := range s.keys {
+	other.inner, other.later = nil, nil
+	for _, k := range s.keys() {
+		k.keys() // so that the copy has them
 		optional := *k
 		optional.required = false
-		other.keys = append(other.keys, &optional)
+		other.inner = append(other.inner, &optional)
 	}
 	return &other
 }

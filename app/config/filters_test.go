@@ -115,7 +115,7 @@ func TestFilterSection(t *testing.T) {
 		}
 		d, s, before := newDecoder("f", nil), settings{inherited}, fmt.Sprint(inherited)
 		d.root = n.Content[0]
-		d.filterSection(keysOf(reflect.TypeOf(s)).keys[0], d.root, d.root.Value, reflect.ValueOf(&s.Login).Elem())
+		d.filterSection(keysOf(reflect.TypeOf(s)).keys()[0], d.root, d.root.Value, reflect.ValueOf(&s.Login).Elem())
 		if got := fmt.Sprint(s.Login, d.problems); !strings.Contains(got, want) || fmt.Sprint(inherited) != before {
 			t.Errorf("%s: %s, want %s; the level above has %v", text, got, want, inherited)
 		}

@@ -74,7 +74,7 @@ func (c *Config) printRouteDefaults(p printer) *yaml.Node {
 	b.Filters.Off = nil
 	n, _ := p.section(keysOf(reflect.TypeFor[block]()), reflect.ValueOf(&b).Elem())
 	remove(n, "hosts", "health", "require_signature")
-	for _, k := range keysOf(reflect.TypeFor[clusterScaling]()).keys {
+	for _, k := range keysOf(reflect.TypeFor[clusterScaling]()).keys() {
 		remove(n, k.name)
 	}
 	return n

@@ -46,7 +46,8 @@ type key struct {
 	optional bool
 	restart  bool
 	isFilter bool          // its field is in filter.Config
-	keys     []*key        // of a section, or of each section in a list
+	inner    []*key        // read it with keys
+	later    func()        // adds the keys that inner still lacks
 	initial  reflect.Value // see defaults
 }
 
@@ -72,14 +73,14 @@ func (s *key) add(t reflect.Type, index []int, around []reflect.Type, kinds map[
 		name, text, _ := strings.Cut(f.Tag.Get("key"), ",")
 		here := append(slices.Clone(index), i)
 		if text == "inline" {
-			before := len(s.keys)
+			before := len(s.keys())
 			s.add(f.Type, here, around, kinds)
 			if only, ok := f.Tag.Lookup("only"); ok {
 				names := strings.Split(only, ",")
-				s.keys = append(s.keys[:before], slices.DeleteFunc(s.keys[before:], func(k *key) bool { return !slices.Contains(names, k.name) })...)
+				s.inner = append(s.inner[:before], slices.DeleteFunc(s.inner[before:], func(k *key) bool { return !slices.Contains(names, k.name) })...)
 			}
-			if at := slices.IndexFunc(s.keys, func(k *key) bool { return k.name == f.Tag.Get("after") }); at >= 0 {
-				s.keys = slices.Concat(s.keys[:at+1], s.keys[before:], s.keys[at+1:before])
+			if at := slices.IndexFunc(s.inner, func(k *key) bool { return k.name == f.Tag.Get("after") }); at >= 0 {
+				s.inner = slices.Concat(s.inner[:at+1], s.inner[before:], s.inner[at+1:before])
 			}
 		}
 		if name == "" || slices.Contains(around, elementType(f.Type)) {
@@ -95,17 +96,45 @@ func (s *key) add(t reflect.Type, index []int, around []reflect.Type, kinds map[
 		if elem != f.Type {
 			here = nil // each section has a struct of its own
 		}
-		if elem.Kind() == reflect.Struct {
-			k.add(elem, here, append(around, elem), kinds)
-		}
-		for _, inner := range k.keys {
-			inner.optional = inner.optional || k.isFilter && inner.isFilter // there, a missing filter differs from one that is off
-		}
-		if len(k.keys) == 0 {
+		if isStructWithKeys(elem) {
+			k.addLater(elem, here, append(slices.Clip(around), elem), kinds)
+		} else if !k.isSection() {
 			k.kind = kindOf(f.Tag, elem, kinds)
 		}
 		k.isList = f.Type.Kind() == reflect.Slice && !k.kind.isList && k.name[0] != '<'
 	}
+}
+
+// addLater is add, but does the work when somebody asks for the keys. There are more than a thousand, and a file uses few.
+func (s *key) addLater(t reflect.Type, index []int, around []reflect.Type, kinds map[string]kind) {
+	s.keys() // another field can have added some
+	s.later = func() {
+		s.add(t, index, around, kinds)
+		for _, k := range s.inner {
+			k.optional = k.optional || s.isFilter && k.isFilter // there, a missing filter differs from one that is off
+		}
+	}
+}
+
+// keys returns the keys of a section, or of each section in a list.
+func (s *key) keys() []*key {
+	if add := s.later; add != nil {
+		s.later = nil
+		add()
+	}
+	return s.inner
+}
+
+func (k *key) isSection() bool { return k.later != nil || len(k.inner) > 0 }
+
+// isStructWithKeys reports whether t is a struct with keys.
+func isStructWithKeys(t reflect.Type) bool {
+	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
+		if t.Field(i).Tag.Get("key") != "" {
+			return true
+		}
+	}
+	return false
 }
 
 // elementType returns a type without the list and the pointer around it.
@@ -125,7 +154,7 @@ func (s *key) child(path string) *key {
 	k := s.find(name)
 	if k == nil {
 		k = &key{name: name}
-		s.keys = append(s.keys, k)
+		s.inner = append(s.inner, k)
 	}
 	if more {
 		return k.child(rest)
@@ -135,8 +164,8 @@ func (s *key) child(path string) *key {
 
 // find returns the key with this name; nil: there is none.
 func (s *key) find(name string) *key {
-	if i := slices.IndexFunc(s.keys, func(k *key) bool { return k.name == name }); i >= 0 {
-		return s.keys[i]
+	if i := slices.IndexFunc(s.keys(), func(k *key) bool { return k.name == name }); i >= 0 {
+		return s.keys()[i]
 	}
 	return nil
 }
@@ -145,7 +174,7 @@ func (s *key) find(name string) *key {
 // documentation.
 func (k *key) valueName() string {
 	name := k.kind.name
-	if len(k.keys) > 0 {
+	if k.isSection() {
 		name = "section"
 	}
 	if !k.isList {
@@ -199,8 +228,8 @@ func (s *key) initialize(v reflect.Value) { v.Set(s.defaults(v.Type())) }
 // setDefaults sets the fields of a new struct v whose default is not the zero
 // value.
 func (s *key) setDefaults(v reflect.Value) {
-	for _, k := range s.keys {
-		if len(k.keys) > 0 && (k.index == nil || v.FieldByIndex(k.index).Kind() == reflect.Struct) {
+	for _, k := range s.keys() {
+		if k.isSection() && (k.index == nil || v.FieldByIndex(k.index).Kind() == reflect.Struct) {
 			k.setDefaults(v)
 		}
 		text, ok := k.tag.Lookup("default")
@@ -227,7 +256,7 @@ func (s *key) setDefaults(v reflect.Value) {
 // changesNeedingRestart returns the keys that differ in a and b, and take effect
 // only after a restart. path is that of the section.
 func (s *key) changesNeedingRestart(path string, a, b reflect.Value) (changed []string) {
-	for _, k := range s.keys {
+	for _, k := range s.keys() {
 		at := path + k.name
 		if k.index == nil {
 			changed = append(changed, k.changesNeedingRestart(at+".", a, b)...)
@@ -237,7 +266,7 @@ func (s *key) changesNeedingRestart(path string, a, b reflect.Value) (changed []
 		switch {
 		case x.Kind() == reflect.Pointer && !x.IsNil() && !y.IsNil():
 			changed = append(changed, k.changesNeedingRestart(at+".", x.Elem(), y.Elem())...)
-		case x.Kind() == reflect.Struct && len(k.keys) > 0:
+		case x.Kind() == reflect.Struct && k.isSection():
 			changed = append(changed, k.changesNeedingRestart(at+".", a, b)...)
 		case k.restart && !reflect.DeepEqual(x.Interface(), y.Interface()):
 			changed = append(changed, at)

@@ -37,7 +37,7 @@ func LoadMember(path string) (*MemberFile, error) {
 	if root != nil {
 		keys := keysOf(reflect.TypeOf(f))
 		gossip := keys.find("gossip") // some of its keys are only for load balancers
-		gossip.keys = slices.DeleteFunc(gossip.keys, func(k *key) bool { return k.name == "failed_grace" })
+		gossip.inner = slices.DeleteFunc(gossip.keys(), func(k *key) bool { return k.name == "failed_grace" })
 		keys.find("host").required, gossip.find("bind").required = false, false
 		keys.find("host").kind = kinds()["host"] // no socket
 		d.decode(root, "the member file", keys, &f)

@@ -117,7 +117,7 @@ type printer struct {
 // required key has no value.
 func (p printer) section(s *key, v reflect.Value) (n *yaml.Node, isComplete bool) {
 	n, isComplete = &yaml.Node{Kind: yaml.MappingNode}, true
-	for _, k := range s.keys {
+	for _, k := range s.keys() {
 		if k.name[0] == '<' {
 			for i := range v.FieldByIndex(k.index).Len() {
 				element := v.FieldByIndex(k.index).Index(i)
@@ -137,7 +137,7 @@ func (p printer) section(s *key, v reflect.Value) (n *yaml.Node, isComplete bool
 // hasDefault reports whether a key of the section s has its default in the struct v. A section can have
 // keys in other fields, so it is never a default itself, but is left out if it is empty.
 func (s *key) hasDefault(k *key, v reflect.Value) bool {
-	if k.index == nil || len(k.keys) > 0 && v.FieldByIndex(k.index).Kind() == reflect.Struct {
+	if k.index == nil || k.isSection() && v.FieldByIndex(k.index).Kind() == reflect.Struct {
 		return false
 	}
 	return reflect.DeepEqual(v.FieldByIndex(k.index).Interface(), s.defaults(v.Type()).FieldByIndex(k.index).Interface())
@@ -159,7 +159,7 @@ func (p printer) value(k *key, v reflect.Value) *yaml.Node {
 		return k.kind.print(p, k, field.Addr().Interface(), v.FieldByIndex(k.index[:len(k.index)-1]).Addr().Interface())
 	case k.isList:
 		return p.list(k, field)
-	case len(k.keys) == 0:
+	case !k.isSection():
 		return p.scalar(k, field)
 	case field.Kind() == reflect.Pointer:
 		n, _ := p.section(k, field.Elem())
@@ -180,12 +180,12 @@ func (p printer) ownedSection(k *key, v reflect.Value) *yaml.Node {
 
 func (p printer) list(k *key, field reflect.Value) *yaml.Node {
 	list := &yaml.Node{Kind: yaml.SequenceNode}
-	if len(k.keys) == 0 || field.Len() == 0 {
+	if !k.isSection() || field.Len() == 0 {
 		list.Style = yaml.FlowStyle
 	}
 	for i := range field.Len() {
 		var n *yaml.Node
-		if len(k.keys) == 0 {
+		if !k.isSection() {
 			n = p.scalar(k, field.Index(i))
 		} else {
 			n, _ = p.section(k, reflect.Indirect(field.Index(i)))
@@ -287,7 +287,7 @@ func (c *Config) printServices(p printer) *yaml.Node {
 		}
 		if !cl.HasDomain() {
 			c.endRouteFilters(sub)
-			for _, k := range keysOf(reflect.TypeFor[clusterScaling]()).keys {
+			for _, k := range keysOf(reflect.TypeFor[clusterScaling]()).keys() {
 				remove(sub, k.name)
 			}
 			short.setRules(add(services, cl.Service, sub), rules, ofDefaults)

@@ -18,7 +18,7 @@ func TestPromisedKeys(t *testing.T) {
 	inBlock := keysOf(reflect.TypeFor[block]())
 	var walk func(path string, s *key)
 	walk = func(path string, s *key) {
-		for _, k := range s.keys {
+		for _, k := range s.keys() {
 			if inherited := inBlock.find(k.name) != nil; inherited && strings.HasPrefix(path, "services.") {
 				continue
 			}
@@ -34,7 +34,7 @@ func TestPromisedKeys(t *testing.T) {
 			for _, word := range words {
 				keys = append(keys, at+" = "+word)
 			}
-			if text, ok := k.tag.Lookup("default"); len(k.keys) == 0 && !k.required {
+			if text, ok := k.tag.Lookup("default"); !k.isSection() && !k.required {
 				if calculated := k.tag.Get("missing"); calculated != "" && !strings.Contains(calculated, " ") {
 					defaults = append(defaults, fmt.Sprintf("%s %q", at, calculated)) // a value, not a description
 				}

@@ -64,7 +64,7 @@ func referenceKeys(all []documentedKey) (keys []documentedKey) {
 			filters, repeated = append(filters, "`"+name+"`"), append(repeated, k.path)
 			continue
 		}
-		if len(k.keys) > 0 {
+		if k.isSection() {
 			if rows := rowsBelow(all, k.path); firstWith[rows] == "" {
 				firstWith[rows] = k.path
 			} else if rows != "" {

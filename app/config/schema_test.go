@@ -111,7 +111,7 @@ func documentedKeys(t *testing.T) (all []documentedKey) {
 	blockKeys := keysOf(reflect.TypeFor[block]())
 	var walk func(s *key, path string)
 	walk = func(s *key, path string) {
-		for _, k := range s.keys {
+		for _, k := range s.keys() {
 			at := strings.TrimPrefix(path+"."+k.name, ".")
 			if strings.HasPrefix(path, "services.<") && blockKeys.find(k.name) != nil {
 				continue // in the table of <block>
@@ -176,7 +176,7 @@ func (k documentedKey) row() string {
 		standard = "**required** "
 	case missing != "":
 		standard = missing + " "
-	case k.optional, len(k.keys) > 0 && !k.isList, k.kind.read != nil && k.kind.parse == nil, strings.HasPrefix(k.path, "tenants.plans.<plan>.") && !k.isList:
+	case k.optional, k.isSection() && !k.isList, k.kind.read != nil && k.kind.parse == nil, strings.HasPrefix(k.path, "tenants.plans.<plan>.") && !k.isList:
 	default:
 		standard = "`" + k.standard() + "` "
 	}
@@ -270,7 +270,7 @@ func TestEditorSchema(t *testing.T) {
 	section = func(s *key, path string) map[string]any {
 		all := map[string]any{"type": "object", "additionalProperties": false}
 		properties, required := map[string]any{}, []string{}
-		for _, k := range s.keys {
+		for _, k := range s.keys() {
 			at := strings.TrimPrefix(path+"."+k.name, ".")
 			if strings.HasPrefix(path, "services.<") && keys[at].key == nil {
 				properties[k.name] = map[string]any{"$ref": "#/properties/services/properties/defaults/properties/" + k.name}
@@ -284,7 +284,7 @@ func TestEditorSchema(t *testing.T) {
 				at += "[]"
 			}
 			v := value(d)
-			if len(k.keys) > 0 {
+			if k.isSection() {
 				v = section(k, at)
 			}
 			if k.isWordList() {
@@ -298,7 +298,7 @@ func TestEditorSchema(t *testing.T) {
 			}
 			if k.isFilter {
 				forms := []any{v, map[string]any{"enum": []any{"off", false, 0}}, map[string]any{"type": "string", "pattern": `\$\{|^(` + anyCase(offWords) + `)$`}}
-				if len(k.keys) > 0 && !k.isList {
+				if k.isSection() && !k.isList {
 					delete(v, "required") // they can be inherited
 					if forms = append(forms, map[string]any{"enum": []any{"on", true, 1}}, map[string]any{"type": "string", "pattern": `^(` + anyCase(onWords) + `)$`}); k.tag.Get("short") != "" {
 						forms = append(forms, map[string]any{"type": []string{"string", "number", "array"}})

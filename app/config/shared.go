@@ -112,8 +112,8 @@ func (c *Config) SharedParts(now time.Time) []SharedPart {
 	if path := c.Tenants.Directory.TenantsFile; path != "" {
 		parts = append(parts, SharedPart{tenantsPart, c.fileFingerprints[path].hash})
 	}
-	for _, section := range keysOf(reflect.TypeFor[Config]()).keys {
-		for _, k := range section.keys {
+	for _, section := range keysOf(reflect.TypeFor[Config]()).keys() {
+		for _, k := range section.keys() {
 			name := section.name + "." + k.name
 			if isCompared(section.name, k.name) && !slices.ContainsFunc(parts, func(p SharedPart) bool { return p.Name == name }) {
 				parts = append(parts, SharedPart{Name: name})

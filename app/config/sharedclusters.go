@@ -107,7 +107,7 @@ func (k memberKey) in(b *block) reflect.Value { return reflect.ValueOf(b).Elem()
 // commonKeys returns the keys that cannot differ between the services of the same members.
 func commonKeys() []memberKey {
 	names := []string{"health", "member_capacity", "sharing", "require_signature"}
-	for _, k := range keysOf(reflect.TypeFor[clusterScaling]()).keys {
+	for _, k := range keysOf(reflect.TypeFor[clusterScaling]()).keys() {
 		names = append(names, k.name)
 	}
 	return keysBelow(names)
@@ -117,15 +117,15 @@ func commonKeys() []memberKey {
 func keysBelow(names []string) (list []memberKey) {
 	var add func(prefix string, k *key)
 	add = func(prefix string, k *key) {
-		if len(k.keys) == 0 || k.index != nil && reflect.TypeFor[block]().FieldByIndex(k.index).Type.Kind() != reflect.Struct {
+		if !k.isSection() || k.index != nil && reflect.TypeFor[block]().FieldByIndex(k.index).Type.Kind() != reflect.Struct {
 			list = append(list, memberKey{prefix + k.name, k.index})
 			return
 		}
-		for _, inner := range k.keys {
+		for _, inner := range k.keys() {
 			add(prefix+k.name+".", inner)
 		}
 	}
-	for _, k := range keysOf(reflect.TypeFor[block]()).keys {
+	for _, k := range keysOf(reflect.TypeFor[block]()).keys() {
 		if slices.Contains(names, k.name) {
 			add("", k)
 		}

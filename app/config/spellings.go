@@ -16,7 +16,7 @@ import (
 
 // isWordList reports whether k is a list whose elements have no blanks, so that one text can have several.
 func (k *key) isWordList() bool {
-	return k.isList && len(k.keys) == 0 && k.kind.name != "text" && k.kind.name != "path"
+	return k.isList && !k.isSection() && k.kind.name != "text" && k.kind.name != "path"
 }
 
 // splitList returns n as a sequence with one element in each node. n can be one text, or a sequence whose

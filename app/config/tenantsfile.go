@@ -273,11 +273,11 @@ func parseTenantsYAML(path string, data []byte, columns *tenant.Columns) (*tenan
 			places[i].Settings = d.takeSettings(n, columns.Settings)
 		}
 		v := reflect.ValueOf(&file).Elem()
-		k := keysOf(v.Type()).keys[0]
+		k := keysOf(v.Type()).keys()[0]
 		k.find("id").required = hasIDs && !columns.IDCellOptional
 		for _, name := range []string{columns.Domain, columns.State, columns.Settings} { // only for messages, because their values are taken out
 			if name != "" && name[0] != '<' && k.find(name) == nil {
-				k.keys = append(k.keys, &key{name: name})
+				k.inner = append(k.keys(), &key{name: name})
 			}
 		}
 		d.value(k, root, v)

@@ -148,7 +148,7 @@ func (d *decoder) unknownKey(s *key, name, n *yaml.Node) {
 func ownKeys(s *key, name string) (names []string, beatenBy int) {
 	var similar, longer []string
 	words := keyWords(name)
-	for _, k := range s.keys {
+	for _, k := range s.keys() {
 		own := keyWords(k.name)
 		if strings.TrimSuffix(strings.Join(words, ""), "s") == strings.TrimSuffix(strings.Join(own, ""), "s") {
 			return []string{k.name}, fitsWithValue
@@ -192,7 +192,7 @@ func (d *decoder) exampleOf(s *key, name string) string {
 // anyKey says what is expected in the section s if nothing looks like name.
 func (d *decoder) anyKey(s *key, name string) string {
 	var known []string
-	for _, k := range s.keys {
+	for _, k := range s.keys() {
 		known = append(known, k.name)
 	}
 	if d.keys == nil { // a file of tenants or of a member has no other sections, and the reference lacks its keys
@@ -210,7 +210,7 @@ func (d *decoder) anyKey(s *key, name string) string {
 
 // placesOfKey returns the sections below s that have a key.
 func placesOfKey(s *key, path, name string) (places []string) {
-	for _, k := range s.keys {
+	for _, k := range s.keys() {
 		if k.name == name && path != "" {
 			places = append(places, path)
 		}
@@ -226,7 +226,7 @@ func (d *decoder) explainValue(s, k *key, n *yaml.Node, p *Problem) {
 	if !isElement && (p.Line != n.Line || p.Column != n.Column || strings.HasPrefix(p.Message, "key ")) {
 		return // the problem is in a part of the value
 	}
-	isShape := strings.HasPrefix(p.Message, "found ") && len(k.keys) > 0
+	isShape := strings.HasPrefix(p.Message, "found ") && k.isSection()
 	if !isShape && !strings.Contains(wishTable, k.name+"+") {
 		return
 	}

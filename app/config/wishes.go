@@ -77,14 +77,14 @@ func allPhrases(root *key) []phrase {
 	for ; len(levels) > 0; levels = levels[1:] {
 		l := levels[0]
 		isDomain := len(l.wish.path) > 0 && l.section.place() == "@service"
-		for _, k := range l.section.keys {
+		for _, k := range l.section.keys() {
 			if isDomain && inherited.find(k.name) != nil || l.section.name == "rules" && k.isFilter {
 				continue // the service has it too
 			}
 			w := wish{path: slices.Concat(l.wish.path, []string{k.name}), inBlock: l.wish.inBlock}
 			words := append(slices.Clip(l.words), nameWords(k.name))
-			if len(k.keys) > 0 && (w.inBlock || k.name != "services") {
-				isPlain := l.isPlain && !k.isList && k.name[0] != '<' && k.name != "directory" && !slices.ContainsFunc(k.keys, func(k *key) bool { return k.required })
+			if k.isSection() && (w.inBlock || k.name != "services") {
+				isPlain := l.isPlain && !k.isList && k.name[0] != '<' && k.name != "directory" && !slices.ContainsFunc(k.keys(), func(k *key) bool { return k.required })
 				levels = append(levels, level{k, w, words, isPlain})
 			}
 			w.example, w.value = exampleOf(&w, wishes), k.valueName()
