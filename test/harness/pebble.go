@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 )
@@ -27,16 +26,6 @@ type Pebble struct {
 	client     *http.Client
 	management string
 }
-
-// pebbleTools are the paths of pebble and its DNS server.
-var pebbleTools = sync.OnceValues(func() (paths [2]string, err error) {
-	for i, name := range []string{"pebble", "pebble-challtestsrv"} {
-		if paths[i], err = buildTool(name); err != nil {
-			break
-		}
-	}
-	return paths, err
-})
 
 // StartPebble starts an authority that checks hosts at these ports. env has variables
 // that change its behaviour, as NAME=value.
@@ -59,10 +48,7 @@ func StartPebbleWithResolver(t testing.TB, resolver string) *Pebble {
 
 func startPebble(t testing.TB, life time.Duration, httpPort, tlsPort int, resolver string, env []string) *Pebble {
 	t.Helper()
-	tools, err := pebbleTools()
-	if err != nil {
-		missing(t, err.Error())
-	}
+	authority, dnsServer := GoTool(t, "pebble"), GoTool(t, "pebble-challtestsrv")
 	dir, port, management, dnsPort, dnsManagement := t.TempDir(), FreePort(t), FreePort(t), FreePort(t), FreePort(t)
 	_, cert, key := Certificate(t, "localhost")
 	for name, text := range map[string]string{"ca.pem": cert, "key.pem": key, "pebble.json": fmt.Sprintf(`{"pebble": {"listenAddress": "127.0.0.1:%d",
@@ -75,9 +61,9 @@ func startPebble(t testing.TB, life time.Duration, httpPort, tlsPort int, resolv
 	}
 	if resolver == "" {
 		resolver = Loopback(dnsPort)
-		StartTool(t, tools[1], "-dnsserver", Loopback(dnsPort), "-management", Loopback(dnsManagement), "-defaultIPv6", "", "-http01", "", "-https01", "", "-tlsalpn01", "", "-doh", "").AwaitTCP(Loopback(dnsManagement))
+		StartTool(t, dnsServer, "-dnsserver", Loopback(dnsPort), "-management", Loopback(dnsManagement), "-defaultIPv6", "", "-http01", "", "-https01", "", "-tlsalpn01", "", "-doh", "").AwaitTCP(Loopback(dnsManagement))
 	}
-	cmd := exec.Command(tools[0], "-strict", "-config", "pebble.json", "-dnsserver", resolver)
+	cmd := exec.Command(authority, "-strict", "-config", "pebble.json", "-dnsserver", resolver)
 	cmd.Dir, cmd.Env = dir, append(append(os.Environ(), "PEBBLE_VA_NOSLEEP=1", "PEBBLE_AUTHZREUSE=0"), env...)
 	p := &Pebble{t: t, Process: startProcess(t, cmd), Directory: fmt.Sprintf("https://localhost:%d/dir", port), CA: cert, DNS: "http://" + Loopback(dnsManagement),
 		management: fmt.Sprintf("https://localhost:%d", management)}

@@ -10,9 +10,8 @@ import (
 	"testing"
 )
 
-// serf is the path of the serf command of this module. Finding it takes a third
-// of a second, so each test process does it only once.
-var serf = sync.OnceValues(func() (string, error) { return buildTool("serf") })
+// tools has the paths of commands by name. Finding one takes a third of a second, so each test process does it only once.
+var tools sync.Map
 
 // buildTool builds a command of the module test/tools and returns its path in the cache.
 // "go tool" ignores GOFLAGS, so it would compile Jetway's libraries again.
@@ -39,10 +38,11 @@ func buildTool(name string) (path string, err error) {
 	return path, err
 }
 
-// GoTool returns the path of another command of the module test/tools.
+// GoTool returns the path of a command of the module test/tools.
 func GoTool(t testing.TB, name string) string {
 	t.Helper()
-	path, err := buildTool(name)
+	find, _ := tools.LoadOrStore(name, sync.OnceValues(func() (string, error) { return buildTool(name) }))
+	path, err := find.(func() (string, error))()
 	if err != nil {
 		missing(t, err.Error())
 	}
@@ -52,11 +52,7 @@ func GoTool(t testing.TB, name string) string {
 // Serf returns the path of a serf command, with the version that Jetway uses.
 func Serf(t testing.TB) string {
 	t.Helper()
-	path, err := serf()
-	if err != nil {
-		missing(t, err.Error())
-	}
-	return path
+	return GoTool(t, "serf")
 }
 
 // CheckSerfTags fails the test if "serf tags" has not set them. Serf can miss the end of its broadcast, and report that
