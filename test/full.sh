@@ -19,7 +19,7 @@ build_cold() {
 release_twice() {
   local i
   for i in 1 2; do
-    git clone -q . "$binary/clone$i" && GOCACHE=$binary/cache$i go -C "$binary/clone$i/release" run . || return 1
+    git clone -q . "$binary/clone$i" && GOCACHE=$binary/cache$i GOGC=400 go -C "$binary/clone$i/release" run . || return 1
   done
   cmp "$binary"/clone{1,2}/dist/SHA256SUMS
 }
