@@ -173,7 +173,7 @@ func (d *decoder) warnOfRepeatedMembers(clusters []clusterAt) {
 			if slices.ContainsFunc(clusters, func(c clusterAt) bool { return c.Service == f.Service && c.Key.Domain != f.Key.Domain }) { // it would get those too
 				domains = "{" + f.Key.Domain + `: {tenant_range: "*"}}`
 			}
-			d.warn(d.at(&list[0]), fmt.Sprintf("services %s and %s list the same members, so Jetway does not know that they share their capacity", quote(f.Service), quote(cl.Service)),
+			d.warn(d.at(&list[0]), fmt.Sprintf("services %s and %s list the same members, so Jetway does not know that they share their capacity, and cannot warn if one leads past a guard of the other", quote(f.Service), quote(cl.Service)),
 				"domains: "+domains+" in place of these members")
 		}
 	}
