@@ -15,6 +15,11 @@ build_cold() {
   GOCACHE=$binary/cache timeout 120 go build -o "$binary/cold" .
 }
 
+# quick_form runs the README's test command from a warm cache, which must not take over 90 s.
+quick_form() {
+  go test ./... && timeout 90 go test -count=1 ./...
+}
+
 # release_twice builds a release in two folders, each with an empty cache.
 release_twice() {
   local i
@@ -52,6 +57,7 @@ demo_often() {
 
 part_build() {
   step "build from an empty cache within 120 s" build_cold
+  step "the quick form of the tests within 90 s" quick_form
   step "demo --check, $repeat times" demo_often
   step "two builds of a release are equal" release_twice
   step "all names are in the list; the reader of SQLite files beside SQLite" env JETWAY_LONG=1 go test -count=1 -run 'Promised|SameAsSQLite' ./...

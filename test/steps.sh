@@ -12,7 +12,7 @@ passed=0
 failed=0
 failures=()
 durations=()               # "SECONDS NAME" of each step
-results=$(mktemp -d)       # what each run of test_all found, as go test -json
+results=$(mktemp -d)       # what each run of timed found, as go test -json
 trap 'rm -rf "$results" "${binary:-}"' EXIT
 
 # step NAME COMMAND... runs a command, shows how long it took and counts it.
@@ -49,21 +49,18 @@ await_background() {
   return "$status"
 }
 
-# slow_packages take longest, so they begin first.
-slow_packages="./test/operate ./test/standby ./test/httpcases ./test/membership ./test/blackbox ./test/health ./test/traffic ./test/tenants ./test/orders ./test/certificates ./test/database ./test/sessions"
-
 # build_tool PACKAGE builds a command of test/tools into $binary. "go tool" ignores GOFLAGS, so it would compile all libraries again.
 build_tool() {
   GOGC=400 go -C test/tools build -ldflags=-w -o "$binary/" "$1"
 }
 
-# test_all FLAGS... PACKAGES runs go test and keeps how long each test took. It needs the tool gotestsum.
+# timed COMMAND... runs a "go test -json" and keeps how long each test took. It needs the tool gotestsum.
 # It prints a line for each package, and all output of tests that fail.
-test_all() {
-  "$binary/gotestsum" --format pkgname --hide-summary skipped --jsonfile "$results/$SECONDS.json" -- "$@"
+timed() {
+  "$binary/gotestsum" --format pkgname --hide-summary skipped --jsonfile "$results/$SECONDS.json" --raw-command -- "$@"
 }
 
-# slowest prints the ten slowest steps, and the ten slowest tests of test_all.
+# slowest prints the ten slowest steps, and the ten slowest tests of timed.
 slowest() {
   printf '\nthe slowest steps:\n'
   printf '%s\n' "${durations[@]}" | sort -rn | head -10 | sed 's/^\([0-9]*\) /  \1 s  /'

@@ -4,12 +4,19 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 )
 
 // firstBaseline is the commit of 0.3.0, which is the last release until one has a tag.
 const firstBaseline = "7e7b4e3c9197d6834fbe685c36268c42a1bba436"
+
+// lastReleaseScript builds the commit $1 as $2/last. The test of the release files compiles today's libraries with the same flags, so
+// they are in the cache. The commit gets its own versions of them in the long form ($3), or if it does not build with today's.
+const lastReleaseScript = `git archive "$1" | tar -x -C "$2" && cp go.mod "$2/today.mod" && cp go.sum "$2/today.sum" && cd "$2" || exit
+build() { go run "$@" -trimpath -gcflags=all=-dwarf=false '-gcflags=jetway/...=-l -dwarf=false' -exec cp . "$PWD/last"; }
+! "$3" && build -modfile today.mod || build`
 
 // lastName returns the name that git has for the newest release before this commit.
 func lastName() string {
@@ -36,11 +43,13 @@ func LastRelease(t testing.TB) (name, binary string) {
 		return lastName(), binary
 	}
 	name = LastCommit(t)
+	root, err := moduleRoot()
+	if err != nil {
+		t.Fatal(err)
+	}
 	dir := t.TempDir()
-	// With these flags, the go command finds the standard library in the cache, because the test of the release files builds it, too.
-	// The other libraries have older versions, and compile faster without inlining.
-	build := exec.Command("sh", "-c", `git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2" && cd "$2" && go run -trimpath -gcflags="all=-l -dwarf=false" -gcflags=std=-dwarf=false -exec cp . "$2/last"`, "sh", name, dir)
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	build := exec.Command("sh", "-c", lastReleaseScript, "sh", name, dir, strconv.FormatBool(Long()))
+	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	if _, err := compile(name, build); err != nil {
 		t.Fatal(err)
 	}
