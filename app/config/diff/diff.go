@@ -224,10 +224,14 @@ func accessOf(clusters []*balancer.ClusterConfig) string {
 }
 
 func clientsOf(c *balancer.ClusterConfig) string {
-	if len(c.Listeners)+len(c.AllowFrom) == 0 {
-		return "all clients"
+	text := "all clients"
+	if len(c.AllowFrom) > 0 {
+		text = fmt.Sprint("clients in ", slices.SortedFunc(slices.Values(c.AllowFrom), netip.Prefix.Compare))
 	}
-	return fmt.Sprint(slices.Sorted(slices.Values(c.Listeners)), slices.SortedFunc(slices.Values(c.AllowFrom), netip.Prefix.Compare))
+	if len(c.Listeners) > 0 {
+		text += fmt.Sprint(" of the listeners ", slices.Sorted(slices.Values(c.Listeners)))
+	}
+	return text
 }
 
 // allLetInTheSame reports whether it makes no difference for access which of the clusters a request gets.

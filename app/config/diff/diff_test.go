@@ -94,4 +94,8 @@ func TestRemarkOnAccess(t *testing.T) {
 	f(one, "domains: {d: {}, e: {tenants: [bank], "+inner+"}}", true)
 	f("domains: {d: {"+inner+"}, e: {tenants: [bank]}}", "domains: {d: {}, e: {tenants: [bank], "+inner+"}}", true)
 	f("domains: {d: {"+inner+"}, e: {tenants: [bank]}}", "domains: {f: {}, g: {tenants: [bank], "+inner+"}}", true)
+	got := Compare(side(inner+", "+one), side("listeners: [http], "+one)).Remarks
+	if want := "from d: clients in [10.0.0.0/8] to d: all clients of the listeners [http]"; !strings.Contains(fmt.Sprint(got), want) {
+		t.Errorf("%q lacks %q", got, want)
+	}
 }
