@@ -256,13 +256,7 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 		next, link, err = lb.replaceBy(ctx)
 	}
 	if migrate.IsRefusal(err) { // it is the release before the store
-		lb.log.Info().Msg("upgrade: writing the orders for the earlier release")
-		if err = lb.orders.oldFiles.Export(); err == nil {
-			next, link, err = lb.replaceBy(ctx)
-		}
-		if migrate.IsRefusal(err) {
-			err = errOrderGiven
-		}
+		next, link, err = lb.goBack(ctx)
 	}
 	if err != nil {
 		return r, err
@@ -281,6 +275,23 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 }
 
 var errOrderGiven = errors.New("an order was given while the earlier release started; try again")
+
+// goBack is replaceBy for the release before the store, which misses the orders that change during its start. Jetway also
+// changes them by itself, as when a move ends, so it tries a few times.
+func (lb *loadBalancer) goBack(ctx context.Context) (next successor, link *processLink, err error) {
+	const tries = 3
+	for range tries {
+		lb.log.Info().Msg("upgrade: writing the orders for the earlier release")
+		if err := lb.orders.oldFiles.Export(); err != nil {
+			return next, nil, err
+		}
+		// An error that wraps errOrderGiven has more to say.
+		if next, link, err = lb.replaceBy(ctx); err != errOrderGiven && !migrate.IsRefusal(err) {
+			return next, link, err
+		}
+	}
+	return next, nil, errOrderGiven
+}
 
 // replaceBy starts the new process, and returns when that serves clients.
 func (lb *loadBalancer) replaceBy(ctx context.Context) (next successor, link *processLink, err error) {

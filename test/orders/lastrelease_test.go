@@ -1,6 +1,7 @@
 package orders
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -92,6 +93,29 @@ func TestLastRelease(t *testing.T) {
 		x.a.restart(t)
 		x.holds(x.a)
 	})
+	for _, disturbed := range []int{2, 3} {
+		t.Run(fmt.Sprintf("going back with an order during %d starts", disturbed), func(t *testing.T) {
+			x := begin(t, "eu")
+			install(t, x.a, harness.Binary(t))
+			x.a.upgrade(t)
+			x.a.must(t, "weight shopb1 100")
+			harness.Install(t, x.a.program, fmt.Appendf(nil, `#!/bin/sh
+if [ "$1" = run ]; then
+	echo >>%[1]q
+	n=$(wc -l <%[1]q) # the first start only finds out that the release needs the old files
+	[ $n -gt 1 -a $n -le %[2]d ] && %[3]q weight shopb1 $n --admin unix:%[4]q
+fi
+exec %[5]q "$@"
+`, filepath.Join(t.TempDir(), "starts"), disturbed+1, harness.Binary(t), x.a.Socket(), last))
+			out, err := x.a.Upgrade(t)
+			if isRefused := strings.Contains(out, "an order was given"); isRefused != (disturbed == 3) || isRefused != (err != nil) {
+				t.Fatalf("%v: %s", err, out)
+			}
+			harness.Eventually(t, "the last order counts", func() bool {
+				return strings.Contains(x.a.api("GET", "/members/shopb1").text, fmt.Sprintf(`"weight": %d,`, disturbed+1))
+			})
+		})
+	}
 	t.Run("going back with a block", func(t *testing.T) {
 		x := begin(t, "eu")
 		install(t, x.a, harness.Binary(t))
