@@ -41,7 +41,8 @@ cost of a rule whose path goes to another service, and orders and own quotas
 that would end; "jetway apply --dry-run" finds these two. It does not see the
 own hosts in a database or service. Nor does it see those of inactive tenants.
 It ignores members from gossip, moves, secrets and rules with sub_domain, and can
-miss a removed plan of stored tenants.
+miss a removed plan of stored tenants. It compares listeners only by name, and
+counts the removal of a list that let everybody in as a loss.
 
 The output of --print can get a warning for a default that it spells out, and
 takes keys of pages from the defaults again that an "off" in between has removed.
