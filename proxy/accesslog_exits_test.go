@@ -14,6 +14,7 @@ import (
 	"jetway/balancer"
 	"jetway/proxy/accesslog"
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // TestAccessLogOfOtherEnds: requests without a normal response also have a
@@ -127,7 +128,7 @@ func TestAccessLogOfRefusedStreams(t *testing.T) {
 	p := startCluster(t, func(c *Config) {
 		c.Listeners[0].HTTP2, c.AccessLog = HTTP2Always, accesslog.Config{Path: path, Format: accesslog.JSON}
 	}, balancer.ClusterConfig{}, nil)
-	c := harness.DialHTTP2(t, p.address, "")
+	c := framed.DialHTTP2(t, p.address, "")
 	c.Get(1, "A.test:80", "/big", "cookie", strings.Repeat("x", 20000), "cookie", strings.Repeat("y", 20000))
 	c.Get(3, "b.test", "/bad", "connection", "close")
 	harness.Eventually(t, "both lines", func() bool {

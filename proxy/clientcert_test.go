@@ -20,6 +20,7 @@ import (
 	"jetway/proxy/http2"
 	"jetway/proxy/tcp"
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // TestClientCertHeader: members get the verified certificate and nothing that the client claims, also at
@@ -83,7 +84,7 @@ func TestOtherCheckOfCertificates(t *testing.T) {
 			commit()
 		}
 		one := harness.NewClient(tls.Client(dial(t, p.address), &tls.Config{RootCAs: cert.pool, ServerName: "a.test", Certificates: []tls.Certificate{cert.Certificate}}))
-		two := harness.DialHTTP2(t, p.address, "a.test")
+		two := framed.DialHTTP2(t, p.address, "a.test")
 		for id := uint32(1); id < 7; id += 2 {
 			one.Send("GET / HTTP/1.1\r\nHost: b.test\r\n\r\n")
 			two.Get(id, "a.test", "/")

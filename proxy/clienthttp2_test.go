@@ -12,6 +12,7 @@ import (
 	"jetway/proxy/tcp"
 	"jetway/tenant"
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 
 	"golang.org/x/net/http2"
 )
@@ -23,11 +24,11 @@ func TestUnreadEnd(t *testing.T) {
 	n, _ := net.LookupPort("tcp", port)
 	p := startCluster(t, func(c *Config) { c.Listeners[0].HTTP2 = HTTP2Always }, balancer.ClusterConfig{TenantLimits: tenant.Limits{Body: 4}},
 		[]balancer.Member{{ID: "m", Domain: "d", Host: host, HTTP: uint16(n), Weight: 1}})
-	c := harness.DialHTTP2(t, p.address, "", http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
+	c := framed.DialHTTP2(t, p.address, "", http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
 	c.Get(1, "a.test", "/")
 	c.Request(3, false, ":method", "POST", ":scheme", "http", ":authority", "a.test", ":path", "/", "content-length", "5")
 	for id, status := range map[uint32]int{1: 200, 3: 413} {
-		if _, err := c.Await(id, func(r *harness.HTTP2Response) bool { return r.Status == status }); err != nil {
+		if _, err := c.Await(id, func(r *framed.HTTP2Response) bool { return r.Status == status }); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -58,7 +59,7 @@ func TestHTTP2StaysInHandover(t *testing.T) {
 		p := startCluster(t, func(c *Config) { c.Listeners[0].HTTP2 = HTTP2Always }, balancer.ClusterConfig{},
 			[]balancer.Member{{ID: "m", Domain: "d", Host: host, HTTP: uint16(n), Weight: 1}})
 		p.DisableKeepAlives(true)
-		c, id := harness.DialHTTP2(t, p.address, ""), uint32(1)
+		c, id := framed.DialHTTP2(t, p.address, ""), uint32(1)
 		ask := func() error {
 			c.Get(id, "a.test", "/")
 			_, err := c.Await(id, nil)
@@ -88,7 +89,7 @@ func TestIdleHTTP2LeavesInUpgrade(t *testing.T) {
 			n, _ := net.LookupPort("tcp", port)
 			p := startCluster(t, func(c *Config) { c.Listeners[0].HTTP2, c.EventLoops = HTTP2Always, loops }, balancer.ClusterConfig{},
 				[]balancer.Member{{ID: "m", Domain: "d", Host: host, HTTP: uint16(n), Weight: 1}})
-			c := harness.DialHTTP2(t, p.address, "")
+			c := framed.DialHTTP2(t, p.address, "")
 			c.Get(1, "a.test", "/")
 			if _, err := c.Await(1, nil); err != nil {
 				t.Fatal(err)

@@ -12,18 +12,19 @@ import (
 	"time"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // askHTTP3 is client.ask over HTTP/3.
-func askHTTP3(c *harness.HTTP3Client, request string) reply {
+func askHTTP3(c *framed.HTTP3Client, request string) reply {
 	q, body := parts(request)
 	var fields []string
 	for _, f := range q.Headers[1:] {
 		fields = append(fields, strings.ToLower(f[0]), f[1])
 	}
-	frames := [][]byte{harness.HTTP3Head(q.Method, q.Headers[0][1], q.Target, fields...)}
+	frames := [][]byte{framed.HTTP3Head(q.Method, q.Headers[0][1], q.Target, fields...)}
 	if body != "" {
-		frames = append(frames, harness.HTTP3Frame(0, body))
+		frames = append(frames, framed.HTTP3Frame(0, body))
 	}
 	got, err := c.Ask(frames...)
 	if err != nil {
@@ -53,9 +54,9 @@ func TestHTTP3ShortRequest(t *testing.T) {
 		control.Flush()
 		control.SetReadDeadline(time.Now())
 	}})
-	upload := must(s.quic.Begin(harness.HTTP3Head("POST", "app.test", "/", "content-length", "5000000")))
-	must(harness.AwaitHTTP3(upload, func(r *harness.HTTP2Response) bool { return r.Status != 0 }))
-	upload.Write(harness.HTTP3Frame(0, "x"))
+	upload := must(s.quic.Begin(framed.HTTP3Head("POST", "app.test", "/", "content-length", "5000000")))
+	must(framed.AwaitHTTP3(upload, func(r *framed.HTTP2Response) bool { return r.Status != 0 }))
+	upload.Write(framed.HTTP3Frame(0, "x"))
 	upload.Close()
 	if n, err := io.Copy(io.Discard, upload); n < 1<<20 || err != nil {
 		t.Errorf("%d bytes: %v", n, err)
@@ -66,11 +67,11 @@ func TestHTTP3ShortRequest(t *testing.T) {
 func TestHTTP3RefusedUpload(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{http3: true, services: "app: {hosts: [app.test], limits: {body: 1KiB}, domains: {web: {}}}"})
-	upload := must(s.quic.Begin(harness.HTTP3Head("POST", "app.test", "/", "content-length", "5000000")))
-	if r := must(harness.AwaitHTTP3(upload, nil)); r.Status != http.StatusRequestEntityTooLarge {
+	upload := must(s.quic.Begin(framed.HTTP3Head("POST", "app.test", "/", "content-length", "5000000")))
+	if r := must(framed.AwaitHTTP3(upload, nil)); r.Status != http.StatusRequestEntityTooLarge {
 		t.Fatalf("%+v", r)
 	}
-	if _, err := upload.Write(harness.HTTP3Frame(0, strings.Repeat("x", 300<<10))); err != nil {
+	if _, err := upload.Write(framed.HTTP3Frame(0, strings.Repeat("x", 300<<10))); err != nil {
 		t.Fatalf("the body cannot be sent: %v", err)
 	}
 	harness.Eventually(t, "the client is told to stop", func() bool { return upload.Context().Err() != nil })
@@ -88,13 +89,13 @@ func TestHTTP3ToHTTP2(t *testing.T) {
 		w.Header().Set(http.TrailerPrefix+"X-Got", r.Trailer.Get("X-Sum"))
 	}})
 	head := func(host string) []byte {
-		return harness.HTTP3Head("POST", host, "/s/Call", "content-type", "application/grpc", "te", "trailers", "trailer", "x-sum")
+		return framed.HTTP3Head("POST", host, "/s/Call", "content-type", "application/grpc", "te", "trailers", "trailer", "x-sum")
 	}
 	call := must(s.quic.Begin(head("app.test")))
-	must(harness.AwaitHTTP3(call, func(r *harness.HTTP2Response) bool { return len(r.Body) == 6 }))
-	call.Write(append(harness.HTTP3Frame(0, "\x00\x00\x00\x00\x01b"), harness.HTTP3Fields("x-sum", "7")...))
+	must(framed.AwaitHTTP3(call, func(r *framed.HTTP2Response) bool { return len(r.Body) == 6 }))
+	call.Write(append(framed.HTTP3Frame(0, "\x00\x00\x00\x00\x01b"), framed.HTTP3Fields("x-sum", "7")...))
 	call.Close()
-	r := must(harness.AwaitHTTP3(call, nil))
+	r := must(framed.AwaitHTTP3(call, nil))
 	if got := fmt.Sprint(r.Trailers); string(r.Body) != "\x00\x00\x00\x00\x01b" || !strings.Contains(got, "{grpc-status 0}") || !strings.Contains(got, "{x-got 7}") {
 		t.Errorf("%+v", r)
 	}
@@ -110,7 +111,7 @@ func TestHTTP3Memory(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{http3: true, services: "app: {hosts: [app.test], domains: {web: {}}}", app: func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }})
 	for _, host := range []string{"app.test", "other.test", "other.test", "other.test"} { // Jetway reads only the first body
-		must(s.quic.Ask(harness.HTTP3Head("POST", host, "/"), harness.HTTP3Frame(0, strings.Repeat("x", 300<<10))))
+		must(s.quic.Ask(framed.HTTP3Head("POST", host, "/"), framed.HTTP3Frame(0, strings.Repeat("x", 300<<10))))
 	}
 	harness.Eventually(t, "uploads that have ended count no more", func() bool {
 		s.ask("GET /")
@@ -148,7 +149,7 @@ func TestHTTP3HandshakePanic(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{http3: true, services: "app: {hosts: [app.test], domains: {web: {}}}"})
 	s.PanicInHTTP3Handshakes()
-	_, err := harness.NewHTTP3Client(t.Context(), harness.HTTP3Socket(t, "127.0.0.1"), s.HTTP3Addresses()[0], &tls.Config{ServerName: "app.test"})
+	_, err := framed.NewHTTP3Client(t.Context(), framed.HTTP3Socket(t, "127.0.0.1"), s.HTTP3Addresses()[0], &tls.Config{ServerName: "app.test"})
 	if err == nil || s.ForgetPanics() != 1 {
 		t.Errorf("the error is %v", err)
 	}
@@ -181,7 +182,7 @@ func TestAltSvc(t *testing.T) {
 		t.Helper()
 		for range 2 {
 			var offers []string
-			for _, f := range must(s.quic.Ask(harness.HTTP3Head("GET", "app.test", path))).Fields {
+			for _, f := range must(s.quic.Ask(framed.HTTP3Head("GET", "app.test", path))).Fields {
 				if f.Name == "alt-svc" {
 					offers = append(offers, f.Value)
 				}

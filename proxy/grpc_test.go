@@ -15,6 +15,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 
 	h2 "golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -142,7 +143,7 @@ func TestCancelWhileMemberStalls(t *testing.T) {
 		return func(f h2.Frame) { frames <- f.Header().Type }
 	}, h2.Setting{ID: h2.SettingInitialWindowSize, Val: 1}))
 	for _, late := range []bool{false, true} {
-		c := harness.DialHTTP2(t, p.address, "")
+		c := framed.DialHTTP2(t, p.address, "")
 		length := map[bool]string{false: "2", true: "100000"}[late] // Jetway waits for a short body
 		c.Request(1, false, ":method", "POST", ":scheme", "http", ":authority", "a.test", ":path", "/", "content-length", length)
 		if late {

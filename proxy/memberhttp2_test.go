@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"jetway/balancer"
-	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // TestHealthCheckOfClosedMember: a member may close its connection at any moment.
@@ -130,7 +130,7 @@ func TestUploadsDoNotShare(t *testing.T) {
 	p := startHTTP2Proxy(t, nil, member.Listener.Addr().String())
 	f := func(contentType string, want int) {
 		t.Helper()
-		c, seen := harness.DialHTTP2(t, p.address, ""), map[string]bool{}
+		c, seen := framed.DialHTTP2(t, p.address, ""), map[string]bool{}
 		for id := uint32(1); id <= 7; id += 2 {
 			c.Request(id, false, ":method", "POST", ":scheme", "http", ":authority", "a.test", ":path", "/", "content-type", contentType)
 			seen[<-conns] = true

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 
 	"golang.org/x/net/http2"
 )
@@ -39,7 +40,7 @@ func (p *testProxy) awaitParked(t *testing.T, requests int64) {
 // TestParkedWithRequests: an HTTP/2 connection has no goroutine while its requests wait, and still notices everything.
 func TestParkedWithRequests(t *testing.T) {
 	t.Parallel()
-	f := func(name string, idle time.Duration, scene func(t *testing.T, p *testProxy, c *harness.HTTP2Client, respond func())) {
+	f := func(name string, idle time.Duration, scene func(t *testing.T, p *testProxy, c *framed.HTTP2Client, respond func())) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			mayRespond := make(chan struct{}, 2)
@@ -52,19 +53,19 @@ func TestParkedWithRequests(t *testing.T) {
 					<-mayRespond
 				}
 			})
-			c := harness.NewHTTP2Client(dial(t, p.address))
+			c := framed.NewHTTP2Client(dial(t, p.address))
 			c.Get(1, "a.test", "/")
 			p.awaitParked(t, 1)
 			scene(t, p, c, func() { mayRespond <- struct{}{} })
 		})
 	}
-	served := func(t *testing.T, c *harness.HTTP2Client, id uint32) {
+	served := func(t *testing.T, c *framed.HTTP2Client, id uint32) {
 		t.Helper()
-		if r, err := c.Await(id, func(r *harness.HTTP2Response) bool { return r.Complete }); err != nil || r.Status != 200 {
+		if r, err := c.Await(id, func(r *framed.HTTP2Response) bool { return r.Complete }); err != nil || r.Status != 200 {
 			t.Fatalf("stream %d: %d, %v", id, r.Status, err)
 		}
 	}
-	f("half a frame", far, func(t *testing.T, p *testProxy, c *harness.HTTP2Client, respond func()) {
+	f("half a frame", far, func(t *testing.T, p *testProxy, c *framed.HTTP2Client, respond func()) {
 		frame := getFrame(nil, 3)
 		unlock := c.Lock()
 		c.Write(frame[:12])
@@ -77,24 +78,24 @@ func TestParkedWithRequests(t *testing.T) {
 		served(t, c, 1)
 		served(t, c, 3)
 	})
-	f("cancel", far, func(t *testing.T, p *testProxy, c *harness.HTTP2Client, _ func()) {
+	f("cancel", far, func(t *testing.T, p *testProxy, c *framed.HTTP2Client, _ func()) {
 		unlock := c.Lock()
 		c.WriteRSTStream(1, http2.ErrCodeCancel)
 		unlock()
 		p.awaitParked(t, 0)
 	})
-	f("cancel after a long wait", far, func(t *testing.T, p *testProxy, c *harness.HTTP2Client, _ func()) {
+	f("cancel after a long wait", far, func(t *testing.T, p *testProxy, c *framed.HTTP2Client, _ func()) {
 		time.Sleep(quietWaitMax + clientWatchDelay) // then it watches its stream in another way
 		unlock := c.Lock()
 		c.WriteRSTStream(1, http2.ErrCodeCancel)
 		unlock()
 		p.awaitParked(t, 0)
 	})
-	f("the client leaves", far, func(t *testing.T, p *testProxy, c *harness.HTTP2Client, _ func()) {
+	f("the client leaves", far, func(t *testing.T, p *testProxy, c *framed.HTTP2Client, _ func()) {
 		c.Close()
 		harness.Eventually(t, "nothing is left", func() bool { return p.conns.len() == 0 && p.clientMemory() == 0 })
 	})
-	f("stop", far, func(t *testing.T, p *testProxy, c *harness.HTTP2Client, respond func()) {
+	f("stop", far, func(t *testing.T, p *testProxy, c *framed.HTTP2Client, respond func()) {
 		p.stop()
 		harness.Eventually(t, "the client knows before the response", func() bool { return len(c.GoAways()) == 2 })
 		respond()
@@ -102,7 +103,7 @@ func TestParkedWithRequests(t *testing.T) {
 		c.AwaitEnd()
 		c.Close()
 	})
-	f("memory is short", far, func(t *testing.T, p *testProxy, c *harness.HTTP2Client, respond func()) {
+	f("memory is short", far, func(t *testing.T, p *testProxy, c *framed.HTTP2Client, respond func()) {
 		shed := func() int64 {
 			p.memory.mu.Lock()
 			defer p.memory.mu.Unlock()
@@ -117,7 +118,7 @@ func TestParkedWithRequests(t *testing.T) {
 		harness.Eventually(t, "nothing is left", func() bool { return p.conns.len() == 0 && p.clientMemory() == 0 })
 	})
 	const idle = 300 * time.Millisecond
-	f("the idle time begins with the response", idle, func(t *testing.T, _ *testProxy, c *harness.HTTP2Client, respond func()) {
+	f("the idle time begins with the response", idle, func(t *testing.T, _ *testProxy, c *framed.HTTP2Client, respond func()) {
 		time.Sleep(idle / 2)
 		began := time.Now()
 		respond()

@@ -33,6 +33,7 @@ import (
 	"jetway/tenant/meter"
 	"jetway/tenant/orders"
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // The tests of this package run a proxy as an operator configures it, to see how its features work together.
@@ -63,7 +64,7 @@ type site struct {
 	router  *balancer.Router
 	orders  *orders.Book
 	address string
-	quic    *harness.HTTP3Client // nil: see plan.http3
+	quic    *framed.HTTP3Client // nil: see plan.http3
 	stop    func()
 }
 
@@ -215,7 +216,7 @@ func start(t *testing.T, p plan) *site {
 		}
 	})
 	if p.http3 {
-		s.quic = harness.DialHTTP3(t, s.address, "app.test")
+		s.quic = framed.DialHTTP3(t, s.address, "app.test")
 	}
 	return s
 }

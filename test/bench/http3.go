@@ -12,7 +12,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 func http3Points() (all []point) {
@@ -36,13 +36,13 @@ func (c *secureClient) sessionHTTP3(stop chan struct{}) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	conn, err := harness.NewHTTP3Client(ctx, &quic.Transport{Conn: socket}, c.Target.String(), clientTLS(c.Host))
+	conn, err := framed.NewHTTP3Client(ctx, &quic.Transport{Conn: socket}, c.Target.String(), clientTLS(c.Host))
 	if err != nil {
 		c.fail(fmt.Errorf("cannot connect: %w", err))
 		return
 	}
 	defer conn.Close()
-	request, body := harness.HTTP3Head("GET", c.Host, c.Path, "user-agent", "jetway-bench", "accept", "*/*"), pattern(c.Length)
+	request, body := framed.HTTP3Head("GET", c.Host, c.Path, "user-agent", "jetway-bench", "accept", "*/*"), pattern(c.Length)
 	var streams sync.WaitGroup
 	for range c.Streams {
 		streams.Go(func() {

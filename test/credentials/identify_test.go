@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 type fields = map[string]any
@@ -164,7 +165,7 @@ services:
 	s.expect(t, "OPTIONS closed.test/plain"+preflight, 401)
 	s.expect(t, "OPTIONS api.test/"+preflight+bearer+expired, 401)
 
-	c := harness.DialHTTP2(t, s.address, "")
+	c := framed.DialHTTP2(t, s.address, "")
 	c.Request(1, true, ":method", "POST", ":scheme", "http", ":authority", "api.test", ":path", "/a.B/C", "content-type", "application/grpc", "authorization", "Bearer "+expired)
 	if r, err := c.Await(1, nil); err != nil || fmt.Sprint(harness.Values(r.Fields, "grpc-status")) != "[16]" {
 		t.Errorf("gRPC: %+v, %v", r, err)

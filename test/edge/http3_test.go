@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // TestHTTP3Memory: connections that never finish their request cannot fill the memory, and normal clients notice nothing.
@@ -40,7 +41,7 @@ func TestHTTP3Memory(t *testing.T) {
 			}
 			_, admin := runWith(t, s, program...)
 			pace := 10 * time.Millisecond
-			three := harness.StartHTTP3Load(t, harness.HTTP3Socket(t, "127.0.0.1"), secure, "a.test", "/", 4, pace)
+			three := framed.StartHTTP3Load(t, framed.HTTP3Socket(t, "127.0.0.1"), secure, "a.test", "/", 4, pace)
 			fresh := harness.StartLoad(t, "", s.addr(), get("/", "Connection: close"), 4, pace)
 			three.Reach(t, 10)
 			opened := stall(t, secure, harness.Scale(240, 5000), streams, frames)
@@ -51,8 +52,8 @@ func TestHTTP3Memory(t *testing.T) {
 				t.Fatalf("the kernel killed Jetway after %d connections", opened.Load())
 			}
 			for range harness.Scale(2, 200) {
-				c := harness.DialHTTP3(t, secure, "a.test")
-				if r, err := c.Ask(harness.HTTP3Head("GET", "a.test", "/")); err != nil || r.Status != 200 {
+				c := framed.DialHTTP3(t, secure, "a.test")
+				if r, err := c.Ask(framed.HTTP3Head("GET", "a.test", "/")); err != nil || r.Status != 200 {
 					t.Errorf("a new connection: %v, status %d", err, r.Status)
 				}
 				c.Close()
@@ -67,11 +68,11 @@ func TestHTTP3Memory(t *testing.T) {
 			fresh.StopGood(t, "new connections with TCP")
 		})
 	}
-	head := harness.HTTP3Head("GET", "a.test", "/", "cookie", part)
+	head := framed.HTTP3Head("GET", "a.test", "/", "cookie", part)
 	f("headers without an end", 1, head[:len(head)-1])
 	if harness.Long() {
 		f("many headers without an end", 20, head[:len(head)-1])
-		f("bodies without an end", 1, append(harness.HTTP3Head("POST", "a.test", "/"), harness.HTTP3Frame(0, part)...))
+		f("bodies without an end", 1, append(framed.HTTP3Head("POST", "a.test", "/"), framed.HTTP3Frame(0, part)...))
 	}
 }
 
@@ -84,15 +85,15 @@ func stall(t *testing.T, addr string, n, streams int, frames []byte) (opened *at
 	var running, first sync.WaitGroup
 	first.Add(workers)
 	for w := range workers {
-		from := harness.HTTP3Socket(t, fmt.Sprint("127.0.1.", 1+w))
+		from := framed.HTTP3Socket(t, fmt.Sprint("127.0.1.", 1+w))
 		running.Go(func() {
-			conns := make([]*harness.HTTP3Client, n/workers)
+			conns := make([]*framed.HTTP3Client, n/workers)
 			for round := 0; ctx.Err() == nil; round++ {
 				for i, c := range conns {
 					if ctx.Err() != nil || c != nil && c.Context().Err() == nil {
 						continue
 					}
-					if c, err := harness.NewHTTP3Client(ctx, from, addr, &tls.Config{ServerName: "a.test", CurvePreferences: []tls.CurveID{tls.X25519}}); err == nil {
+					if c, err := framed.NewHTTP3Client(ctx, from, addr, &tls.Config{ServerName: "a.test", CurvePreferences: []tls.CurveID{tls.X25519}}); err == nil {
 						for range streams {
 							c.Begin(frames)
 						}

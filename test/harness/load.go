@@ -28,16 +28,24 @@ type Load struct {
 // StartLoad sends the request to addr on n connections, each at most every
 // pace. It ends with the test. The client has the address from; empty: any.
 func StartLoad(t testing.TB, from, addr, request string, n int, pace time.Duration) *Load {
-	ctx, cancel := context.WithCancel(context.Background())
-	l := &Load{cancel: cancel}
 	dialer := net.Dialer{Timeout: 30 * time.Second}
 	if from != "" {
 		dialer.LocalAddr = &net.TCPAddr{IP: net.ParseIP(from)}
 	}
-	for range n {
+	return StartLoadOf(t, n, pace, func(ctx context.Context, l *Load, _ int) error {
+		return l.connection(ctx, dialer, addr, request, pace)
+	})
+}
+
+// StartLoadOf is StartLoad for any protocol. Each of the n clients calls connection again and again. It sends requests until ctx ends
+// or Jetway tells it to leave, and calls Record for each good response.
+func StartLoadOf(t testing.TB, n int, pace time.Duration, connection func(ctx context.Context, l *Load, client int) error) *Load {
+	ctx, cancel := context.WithCancel(context.Background())
+	l := &Load{cancel: cancel}
+	for client := range n {
 		l.wg.Go(func() {
 			for ctx.Err() == nil {
-				if err := l.connection(ctx, dialer, addr, request, pace); err != nil {
+				if err := connection(ctx, l, client); err != nil {
 					l.Failed.Add(1)
 					l.first.CompareAndSwap(nil, err.Error())
 					time.Sleep(pace)
@@ -70,7 +78,7 @@ func (l *Load) connection(ctx context.Context, dialer net.Dialer, addr, request 
 		if a.Status != 200 {
 			return fmt.Errorf("status %d: %s", a.Status, a.Body)
 		}
-		l.record(time.Since(start))
+		l.Record(time.Since(start))
 		if v := Values(a.Fields, "Connection"); len(v) > 0 && v[0] == "close" {
 			return nil
 		}
@@ -81,7 +89,8 @@ func (l *Load) connection(ctx context.Context, dialer net.Dialer, addr, request 
 	return nil
 }
 
-func (l *Load) record(took time.Duration) {
+// Record counts a good response.
+func (l *Load) Record(took time.Duration) {
 	l.Done.Add(1)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // startGRPC starts Jetway with these gRPC members, and returns the address for clients.
@@ -84,7 +85,7 @@ func TestGRPCRefusals(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	silent := harness.StartMember(t, "m", func(*harness.MemberConn, *harness.Request) {}) // it does not understand HTTP/2
-	c := harness.DialHTTP2(t, startGRPC(t, "none", harness.Loopback(silent.Port)), "")
+	c := framed.DialHTTP2(t, startGRPC(t, "none", harness.Loopback(silent.Port)), "")
 	id := uint32(1)
 	f := func(host, timeout string, complete bool, status string) {
 		t.Helper()

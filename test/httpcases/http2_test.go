@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // TestCasesHTTP2 sends the same requests as HTTP/2. If Jetway refuses a request in
@@ -30,7 +31,7 @@ func TestCasesHTTP2(t *testing.T) {
 // runHTTP2 sends a row and checks what members get.
 func (b *bench) runHTTP2(t *testing.T, r *row) {
 	b.take()
-	c := harness.DialHTTP2(t, b.addr, "")
+	c := framed.DialHTTP2(t, b.addr, "")
 	defer c.Close()
 	fields, body := r.asHTTP2()
 	c.Request(1, body == "", fields...)
@@ -43,7 +44,7 @@ func (b *bench) runHTTP2(t *testing.T, r *row) {
 		}
 		unlock()
 	}
-	a, err := c.Await(1, func(a *harness.HTTP2Response) bool { return a.Complete || a.IsReset })
+	a, err := c.Await(1, func(a *framed.HTTP2Response) bool { return a.Complete || a.IsReset })
 	got := b.takeFor(r)
 	for _, m := range got {
 		if strings.Contains(m.Line, "/smuggled") {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 
 	"golang.org/x/net/http2"
 )
@@ -56,7 +57,7 @@ services:
 }
 
 // wantEcho checks that the response on a stream is that of harness.Echo.
-func wantEcho(t testing.TB, c *harness.HTTP2Client, id uint32, request string) {
+func wantEcho(t testing.TB, c *framed.HTTP2Client, id uint32, request string) {
 	t.Helper()
 	if r, err := c.Await(id, nil); err != nil || r.Status != 200 || string(r.Body) != "m "+request {
 		t.Errorf("stream %d: %v, status %d, %q", id, err, r.Status, r.Body)
@@ -76,7 +77,7 @@ func TestHTTP2Conformance(t *testing.T) {
 	}
 	s.Reload(t, strings.Replace(string(config), "a.test, b.test", `"*", a.test, b.test`, 1)) // h2spec sends the address as host
 	harness.Eventually(t, "there is a host for every name", func() bool {
-		c := harness.DialHTTP2(t, s.clear, "")
+		c := framed.DialHTTP2(t, s.clear, "")
 		defer c.Close()
 		c.Get(1, "127.0.0.1", "/")
 		r, _ := c.Await(1, nil)
@@ -110,7 +111,7 @@ func TestHTTP2Requests(t *testing.T) {
 		text := fmt.Sprintf("%s %d", r.Line, len(r.Body))
 		c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(text), text))
 	}, "")
-	for _, c := range []*harness.HTTP2Client{harness.DialHTTP2(t, s.clear, ""), harness.DialHTTP2(t, s.secure, host)} {
+	for _, c := range []*framed.HTTP2Client{framed.DialHTTP2(t, s.clear, ""), framed.DialHTTP2(t, s.secure, host)} {
 		c.Get(1, host, "/chunks", "te", "trailers")
 		r, err := c.Await(1, nil)
 		if err != nil || string(r.Body) != "abcdef" || len(r.Interim) != 1 || r.Interim[0] != 103 || strings.Join(harness.Values(r.Trailers, "x-sum"), "") != "6" ||
@@ -163,7 +164,7 @@ func TestHTTP2Requests(t *testing.T) {
 func TestHTTP2Coalescing(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, nil, "")
-	c := harness.DialHTTP2(t, s.secure, host)
+	c := framed.DialHTTP2(t, s.secure, host)
 	for i, want := range []int{200, 200, 421} {
 		id := uint32(2*i + 1)
 		c.Get(id, []string{"a.test", "b.test", "c.test"}[i], "/")
@@ -186,15 +187,15 @@ func TestHTTP2WebSocket(t *testing.T) {
 		c.Send("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: x\r\nSec-WebSocket-Protocol: chat\r\n\r\n")
 		c.EchoTunnel(">")
 	}, "")
-	c := harness.DialHTTP2(t, s.secure, host)
+	c := framed.DialHTTP2(t, s.secure, host)
 	c.Request(1, false, ":method", "CONNECT", ":protocol", "websocket", ":scheme", "https", ":authority", host, ":path", "/ws", "sec-websocket-version", "13")
-	r, err := c.Await(1, func(r *harness.HTTP2Response) bool { return r.Status != 0 })
+	r, err := c.Await(1, func(r *framed.HTTP2Response) bool { return r.Status != 0 })
 	if err != nil || r.Status != 200 || len(harness.Values(r.Fields, "sec-websocket-accept")) > 0 || strings.Join(harness.Values(r.Fields, "sec-websocket-protocol"), "") != "chat" {
 		t.Fatalf("%v, %+v", err, r)
 	}
 	said := func(want string) {
 		t.Helper()
-		if r, err := c.Await(1, func(r *harness.HTTP2Response) bool { return len(r.Body) >= len(want) }); err != nil || string(r.Body) != want {
+		if r, err := c.Await(1, func(r *framed.HTTP2Response) bool { return len(r.Body) >= len(want) }); err != nil || string(r.Body) != want {
 			t.Errorf("%v, %q, want %q", err, r.Body, want)
 		}
 	}
@@ -230,7 +231,7 @@ func TestHTTP2Stop(t *testing.T) {
 		}
 		harness.Echo(c, r)
 	}, "")
-	busy, idle := harness.DialHTTP2(t, s.secure, host), harness.DialHTTP2(t, s.clear, "")
+	busy, idle := framed.DialHTTP2(t, s.secure, host), framed.DialHTTP2(t, s.clear, "")
 	idle.Get(1, host, "/")
 	wantEcho(t, idle, 1, "GET /")
 	busy.Get(1, host, "/slow")
@@ -260,11 +261,11 @@ func TestHTTP2SilentClients(t *testing.T) {
 	t.Parallel()
 	harness.Thorough(t)
 	s := startSite(t, nil, "  timeouts: {idle: 5s, header: 4s}") // after a second, idle connections have no goroutine
-	idle, used, half := harness.DialHTTP2(t, s.clear, ""), harness.DialHTTP2(t, s.secure, host), harness.DialHTTP2(t, s.clear, "")
+	idle, used, half := framed.DialHTTP2(t, s.clear, ""), framed.DialHTTP2(t, s.secure, host), framed.DialHTTP2(t, s.clear, "")
 	used.Get(1, host, "/")
 	wantEcho(t, used, 1, "GET /")
 	half.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte{0x82}}) // without its end
-	for _, c := range []*harness.HTTP2Client{idle, used} {
+	for _, c := range []*framed.HTTP2Client{idle, used} {
 		if codes := c.AwaitEnd(); len(codes) != 2 || codes[1] != http2.ErrCodeNo {
 			t.Errorf("an idle connection ends with %v, want two steps", codes)
 		}
@@ -299,7 +300,7 @@ func TestHTTP2ClientReadsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	c := harness.NewHTTP2Client(unread{conn, t.Context().Done()})
+	c := framed.NewHTTP2Client(unread{conn, t.Context().Done()})
 	c.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 30})
 	c.WriteWindowUpdate(0, 1<<30)
 	c.Get(1, host, "/")
@@ -311,7 +312,7 @@ func TestHTTP2ClientReadsNothing(t *testing.T) {
 func TestHTTP2RequestsPerConnection(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, nil, "  limits: {requests_per_connection: 3}")
-	c := harness.DialHTTP2(t, s.clear, "")
+	c := framed.DialHTTP2(t, s.clear, "")
 	for id := uint32(1); id < 8; id += 2 { // the last one is sent before the client can know the end
 		c.Get(id, host, "/")
 	}
@@ -388,14 +389,14 @@ func TestHTTP2SmallBesideLarge(t *testing.T) {
 		for piece := strings.Repeat("x", 1<<20); c.Send(piece) == nil; {
 		}
 	}, "")
-	c := harness.DialHTTP2(t, s.clear, "")
+	c := framed.DialHTTP2(t, s.clear, "")
 	c.Get(1, host, "/large")
-	if _, err := c.Await(1, func(r *harness.HTTP2Response) bool { return len(r.Body) > 1<<20 }); err != nil {
+	if _, err := c.Await(1, func(r *framed.HTTP2Response) bool { return len(r.Body) > 1<<20 }); err != nil {
 		t.Fatal(err)
 	}
 	c.Get(3, host, "/")
 	wantEcho(t, c, 3, "GET /")
-	if r, err := c.Await(1, func(*harness.HTTP2Response) bool { return true }); err != nil || len(r.Body) > size/2 {
+	if r, err := c.Await(1, func(*framed.HTTP2Response) bool { return true }); err != nil || len(r.Body) > size/2 {
 		t.Errorf("the small response came after %d MiB of the large one (%v)", len(r.Body)>>20, err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -21,11 +22,11 @@ import (
 
 // flood attacks on a new connection until that ends. Each call of its result sends one
 // more part.
-type flood func(c *harness.HTTP2Client) (next func(id uint32) error)
+type flood func(c *framed.HTTP2Client) (next func(id uint32) error)
 
 // frames returns a flood of the same frame.
 func frames(write func(f *http2.Framer, id uint32) error) flood {
-	return func(c *harness.HTTP2Client) func(uint32) error {
+	return func(c *framed.HTTP2Client) func(uint32) error {
 		c.Get(1, host, "/")
 		return func(id uint32) error { return write(c.Framer, id) }
 	}
@@ -35,28 +36,28 @@ func floods() map[string]flood {
 	request := []string{":method", "GET", ":scheme", "http", ":authority", host, ":path", "/"}
 	return map[string]flood{
 		// CVE-2023-44487
-		"rapid reset": func(c *harness.HTTP2Client) func(uint32) error {
+		"rapid reset": func(c *framed.HTTP2Client) func(uint32) error {
 			return func(id uint32) error {
 				c.Get(id, host, "/")
 				return c.WriteRSTStream(id, http2.ErrCodeCancel)
 			}
 		},
 		// CVE-2025-8671: the client makes a mistake, so that the server resets the stream
-		"made you reset": func(c *harness.HTTP2Client) func(uint32) error {
+		"made you reset": func(c *framed.HTTP2Client) func(uint32) error {
 			return func(id uint32) error {
 				c.Get(id, host, "/")
 				return c.WriteRawFrame(http2.FrameWindowUpdate, 0, id, make([]byte, 4))
 			}
 		},
 		// CVE-2023-45288
-		"continuation": func(c *harness.HTTP2Client) func(uint32) error {
+		"continuation": func(c *framed.HTTP2Client) func(uint32) error {
 			c.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte{0x82}})
 			field := hpack.AppendHuffmanString([]byte{0, 1, 'x', 0x80 | 100}, strings.Repeat("0", 160))
 			return func(uint32) error { return c.WriteContinuation(1, false, field) }
 		},
 		// CVE-2026-49975: each byte is a header that was sent before, and the client reads
 		// no response
-		"references": func(c *harness.HTTP2Client) func(uint32) error {
+		"references": func(c *framed.HTTP2Client) func(uint32) error {
 			c.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
 			c.Request(1, true, append(request[:8:8], "cookie", strings.Repeat("a", 1000))...)
 			return func(id uint32) error {
@@ -68,11 +69,11 @@ func floods() map[string]flood {
 		"settings":      frames(func(f *http2.Framer, _ uint32) error { return f.WriteSettings() }),
 		"priority":      frames(func(f *http2.Framer, id uint32) error { return f.WritePriority(id, http2.PriorityParam{}) }),
 		"window update": frames(func(f *http2.Framer, _ uint32) error { return f.WriteWindowUpdate(0, 1) }),
-		"empty data": func(c *harness.HTTP2Client) func(uint32) error {
+		"empty data": func(c *framed.HTTP2Client) func(uint32) error {
 			c.Request(1, false, request...)
 			return func(uint32) error { return c.WriteData(1, false, nil) }
 		},
-		"slow readers": func(c *harness.HTTP2Client) func(uint32) error {
+		"slow readers": func(c *framed.HTTP2Client) func(uint32) error {
 			c.KeepWindows = true
 			c.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
 			return func(id uint32) error {
@@ -154,7 +155,7 @@ func TestHTTP2Floods(t *testing.T) {
 						if err != nil {
 							continue
 						}
-						c := harness.NewHTTP2Client(conn)
+						c := framed.NewHTTP2Client(conn)
 						end := context.AfterFunc(ctx, func() { conn.Close() })
 						next := attack(c)
 						for id := uint32(3); ctx.Err() == nil && next(id) == nil; id += 2 {

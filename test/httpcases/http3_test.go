@@ -18,6 +18,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // withHTTP3 returns the configuration of a site whose listener has http3.
@@ -38,9 +39,9 @@ func startHTTP3(t testing.TB, script harness.Script, more string, edits ...strin
 	return s, config
 }
 
-func get3(path string, more ...string) []byte { return harness.HTTP3Head("GET", host, path, more...) }
+func get3(path string, more ...string) []byte { return framed.HTTP3Head("GET", host, path, more...) }
 
-func want3(t testing.TB, c *harness.HTTP3Client, status int, text string, frames ...[]byte) harness.HTTP2Response {
+func want3(t testing.TB, c *framed.HTTP3Client, status int, text string, frames ...[]byte) framed.HTTP2Response {
 	t.Helper()
 	r, err := c.Ask(frames...)
 	if err != nil || r.Status != status || !strings.Contains(string(r.Body), text) {
@@ -59,7 +60,7 @@ func TestCasesHTTP3(t *testing.T) {
 	harness.Start(t, withHTTP3(b.jetwayConfig(t, harness.FreePort(t), roomy())), harness.WithFile("site.crt", cert), harness.WithFile("site.key", key),
 		harness.WithFile("tenants.csv", "name,id\nt1,1\nt2,2\n"), harness.WithFile("cookie.key", cookieSecret+"\n"))
 	varies := regexp.MustCompile(`\b[pk][12]\b|(?i:x-request-id|date|set-cookie) [^}]*|\{Expect 100-continue\} |request[ _][^)}]*`) // members get no Expect if the body has arrived
-	seen := func(sent *row, r harness.HTTP2Response) string {
+	seen := func(sent *row, r framed.HTTP2Response) string {
 		if r.IsReset {
 			return "reset"
 		}
@@ -81,25 +82,25 @@ func TestCasesHTTP3(t *testing.T) {
 			t.Run(g.name+"/"+r.id, func(t *testing.T) {
 				fields, body := r.asHTTP2()
 				b.take()
-				two := harness.DialHTTP2(t, b.addr, "t1.lb.test")
+				two := framed.DialHTTP2(t, b.addr, "t1.lb.test")
 				two.Request(1, body == "", fields...)
 				for part := range slices.Chunk([]byte(body), 16<<10) {
 					unlock := two.Lock()
 					two.WriteData(1, false, part)
 					unlock()
 				}
-				frames := [][]byte{harness.HTTP3Fields(fields...)}
+				frames := [][]byte{framed.HTTP3Fields(fields...)}
 				if body != "" {
-					frames = append(frames, harness.HTTP3Frame(0, body))
+					frames = append(frames, framed.HTTP3Frame(0, body))
 					unlock := two.Lock()
 					two.WriteData(1, true, nil)
 					unlock()
 				}
-				a, err := two.Await(1, func(a *harness.HTTP2Response) bool { return a.Complete || a.IsReset })
+				a, err := two.Await(1, func(a *framed.HTTP2Response) bool { return a.Complete || a.IsReset })
 				want := seen(&r, a)
 				b.take()
-				a3, _ := harness.DialHTTP3(t, b.addr, "t1.lb.test").Ask(frames...)
-				refuses := func(a harness.HTTP2Response) bool { return a.IsReset || a.Status >= 400 }
+				a3, _ := framed.DialHTTP3(t, b.addr, "t1.lb.test").Ask(frames...)
+				refuses := func(a framed.HTTP2Response) bool { return a.IsReset || a.Status >= 400 }
 				if (err != nil || a.IsReset || a3.IsReset) && refuses(a3) && (err != nil || refuses(a)) {
 					return // it depends on the packets whether a wrong length is known before the response
 				}
@@ -140,7 +141,7 @@ func TestHTTP3Requests(t *testing.T) {
 			}
 		}
 	}, "  timeouts: {header: 10m}")
-	c := harness.DialHTTP3(t, s.secure, host)
+	c := framed.DialHTTP3(t, s.secure, host)
 	_, port, _ := strings.Cut(s.secure, ":")
 	altSvc := `{alt-svc h3=":` + port + `"; ma=3600}`
 	r := want3(t, c, 200, "abcdef", get3("/chunks"))
@@ -151,7 +152,7 @@ func TestHTTP3Requests(t *testing.T) {
 		}
 	}
 	for addr, offers := range map[string]bool{s.secure: true, s.clear: false} {
-		two := harness.DialHTTP2(t, addr, map[bool]string{true: host}[offers])
+		two := framed.DialHTTP2(t, addr, map[bool]string{true: host}[offers])
 		two.Get(1, "other.test", "/")
 		if r, _ := two.Await(1, nil); r.Status == 0 || strings.Contains(fmt.Sprint(r.Fields), altSvc) != offers {
 			t.Errorf("over TCP: %+v", r)
@@ -160,40 +161,40 @@ func TestHTTP3Requests(t *testing.T) {
 	if r, _ := c.Ask(get3("/cut")); !r.IsReset {
 		t.Errorf("a response that is cut off: %+v", r)
 	}
-	post := func(more ...string) []byte { return harness.HTTP3Head("POST", host, "/", more...) }
-	data := func(text string) []byte { return harness.HTTP3Frame(0, text) }
-	unknown := harness.HTTP3Frame(0x21, large[:5000])
+	post := func(more ...string) []byte { return framed.HTTP3Head("POST", host, "/", more...) }
+	data := func(text string) []byte { return framed.HTTP3Frame(0, text) }
+	unknown := framed.HTTP3Frame(0x21, large[:5000])
 	want3(t, c, 200, large+"[]", post("content-length", fmt.Sprint(len(large))), data(large[:7]), data(large[7:]))
-	want3(t, c, 200, large+"[]", unknown, post("trailer", "x-sum"), data(""), data(large[:7]), unknown, data(large[7:]), harness.HTTP3Fields("x-sum", "1"), unknown)
+	want3(t, c, 200, large+"[]", unknown, post("trailer", "x-sum"), data(""), data(large[:7]), unknown, data(large[7:]), framed.HTTP3Fields("x-sum", "1"), unknown)
 	want3(t, c, 400, "bad_path", get3("/%2e%2e/"))
 	want3(t, c, 400, "", get3("/", "connection", "close"))
 	want3(t, c, 400, "", get3("/", "x-a", "b\r\nx-b: c"))
-	want3(t, c, 400, "", harness.HTTP3Head("CONNECT", host, "/", ":protocol", "websocket"))
+	want3(t, c, 400, "", framed.HTTP3Head("CONNECT", host, "/", ":protocol", "websocket"))
 	want3(t, c, 200, "", get3("/", "x-a", large[:30<<10]))
 	want3(t, c, 431, "", get3("/", "x-a", large[:40<<10]))
 	want3(t, c, 431, "", get3("/", "x-a", large))
-	want3(t, c, 200, "", harness.HTTP3Head("GET", "b.test", "/"))
-	want3(t, c, 421, "", harness.HTTP3Head("GET", "c.test", "/"))
+	want3(t, c, 200, "", framed.HTTP3Head("GET", "b.test", "/"))
+	want3(t, c, 421, "", framed.HTTP3Head("GET", "c.test", "/"))
 	for _, body := range []string{"1234", "123456"} {
 		if r, _ := c.Ask(post("content-length", "5"), data(body)); !r.IsReset && r.Status != 400 {
 			t.Errorf("a body of %d bytes with the length 5: %+v", len(body), r)
 		}
 	}
-	if r, _ := c.Ask(slices.Concat(post("content-length", "5"), data("12345"), harness.HTTP3Fields("X Sum", "1"))); !r.IsReset && r.Status != 400 {
+	if r, _ := c.Ask(slices.Concat(post("content-length", "5"), data("12345"), framed.HTTP3Fields("X Sum", "1"))); !r.IsReset && r.Status != 400 {
 		t.Errorf("a malformed trailer after a body with a length: %+v", r)
 	}
 
 	slow, _ := c.Begin()
-	for _, b := range slices.Concat(post(), data("abc"), harness.HTTP3Fields("x-sum", "1")) {
+	for _, b := range slices.Concat(post(), data("abc"), framed.HTTP3Fields("x-sum", "1")) {
 		slow.Write([]byte{b})
 		time.Sleep(200 * time.Microsecond) // so that most bytes have their own packet
 	}
 	slow.Close()
-	if r, err := harness.AwaitHTTP3(slow, nil); err != nil || !strings.HasPrefix(string(r.Body), "abc[") {
+	if r, err := framed.AwaitHTTP3(slow, nil); err != nil || !strings.HasPrefix(string(r.Body), "abc[") {
 		t.Errorf("byte by byte: %v, %+v", err, r)
 	}
 	waits, _ := c.Begin(post("expect", "100-continue", "content-length", "1"))
-	if r, err := harness.AwaitHTTP3(waits, func(r *harness.HTTP2Response) bool { return len(r.Interim) > 0 }); err != nil || r.Status != 0 {
+	if r, err := framed.AwaitHTTP3(waits, func(r *framed.HTTP2Response) bool { return len(r.Interim) > 0 }); err != nil || r.Status != 0 {
 		t.Errorf("Expect: %v, %+v", err, r)
 	}
 	waits.CancelWrite(0x10c)
@@ -201,7 +202,7 @@ func TestHTTP3Requests(t *testing.T) {
 	for _, leave := range []func(*quic.Stream){func(s *quic.Stream) { s.CancelRead(0x10c) }, func(*quic.Stream) { c.Close() }} {
 		events, _ := c.Begin(get3("/events"))
 		events.Close()
-		if r, err := harness.AwaitHTTP3(events, func(r *harness.HTTP2Response) bool { return len(r.Body) > 0 }); err != nil || string(r.Body) != "data: 1\n\n" {
+		if r, err := framed.AwaitHTTP3(events, func(r *framed.HTTP2Response) bool { return len(r.Body) > 0 }); err != nil || string(r.Body) != "data: 1\n\n" {
 			t.Fatalf("events: %v, %+v", err, r)
 		}
 		leave(events)
@@ -216,7 +217,7 @@ func TestHTTP3Requests(t *testing.T) {
 }
 
 // wantEnd checks with which code Jetway closes a connection.
-func wantEnd(t testing.TB, c *harness.HTTP3Client, code quic.ApplicationErrorCode) {
+func wantEnd(t testing.TB, c *framed.HTTP3Client, code quic.ApplicationErrorCode) {
 	t.Helper()
 	<-c.Context().Done()
 	_, err := c.OpenStream()
@@ -230,23 +231,23 @@ func TestHTTP3BadClients(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	s, _ := startHTTP3(t, nil, "  timeouts: {header: 2s, idle: 1s}")
-	half, _ := harness.DialHTTP3(t, s.secure, host).Begin(get3("/")[:5])
-	stalled, _ := harness.DialHTTP3(t, s.secure, host).Begin(harness.HTTP3Head("POST", host, "/"), harness.HTTP3Frame(0, "abcdef")[:5])
-	unused, idle := harness.DialHTTP3(t, s.secure, host), harness.DialHTTP3(t, s.secure, host)
+	half, _ := framed.DialHTTP3(t, s.secure, host).Begin(get3("/")[:5])
+	stalled, _ := framed.DialHTTP3(t, s.secure, host).Begin(framed.HTTP3Head("POST", host, "/"), framed.HTTP3Frame(0, "abcdef")[:5])
+	unused, idle := framed.DialHTTP3(t, s.secure, host), framed.DialHTTP3(t, s.secure, host)
 	want3(t, idle, 200, "", get3("/")) // only after a response has a client some seconds to read GOAWAY
 	f := func(code quic.ApplicationErrorCode, frames ...[]byte) {
 		t.Helper()
-		c := harness.DialHTTP3(t, s.secure, host)
+		c := framed.DialHTTP3(t, s.secure, host)
 		c.Ask(frames...)
 		wantEnd(t, c, code)
 	}
-	f(0x105, harness.HTTP3Frame(0, "a body first"))
-	f(0x105, get3("/"), harness.HTTP3Frame(4, ""))
+	f(0x105, framed.HTTP3Frame(0, "a body first"))
+	f(0x105, get3("/"), framed.HTTP3Frame(4, ""))
 	f(0x106, get3("/")[:5])
-	f(0x200, harness.HTTP3Frame(1, "\x05\x00\x80")) // it uses a dynamic table
-	f(0x107, slices.Repeat(harness.HTTP3Frame(0x21, ""), 5000))
+	f(0x200, framed.HTTP3Frame(1, "\x05\x00\x80")) // it uses a dynamic table
+	f(0x107, slices.Repeat(framed.HTTP3Frame(0x21, ""), 5000))
 	for _, incomplete := range []*quic.Stream{half, stalled} {
-		if r, err := harness.AwaitHTTP3(incomplete, nil); err != nil || r.Status != 408 {
+		if r, err := framed.AwaitHTTP3(incomplete, nil); err != nil || r.Status != 408 {
 			t.Errorf("an incomplete request: %v, %+v", err, r)
 		}
 	}
@@ -264,10 +265,10 @@ func TestHTTP3Addresses(t *testing.T) {
 	s, _ := startHTTP3(t, nil, "  limits: {connections: 4, connections_per_source: 2}", "{tenant_range: \"*\"}", "{tenant_range: \"*\", allow_from: [127.0.0.1]}",
 		`https, address: "127.0.0.1`, `https, address: "`)
 	_, port, _ := strings.Cut(s.secure, ":")
-	dial := func(from string) (*harness.HTTP3Client, error) {
-		return harness.NewHTTP3Client(t.Context(), harness.HTTP3Socket(t, from), "127.0.0.7:"+port, &tls.Config{ServerName: host})
+	dial := func(from string) (*framed.HTTP3Client, error) {
+		return framed.NewHTTP3Client(t.Context(), framed.HTTP3Socket(t, from), "127.0.0.7:"+port, &tls.Config{ServerName: host})
 	}
-	two := harness.DialHTTP2(t, s.secure, host)
+	two := framed.DialHTTP2(t, s.secure, host)
 	two.Get(1, host, "/")
 	wantEcho(t, two, 1, "GET /")
 	c, err := dial("127.0.0.1")
@@ -279,7 +280,7 @@ func TestHTTP3Addresses(t *testing.T) {
 	if over, err := dial("127.0.0.1"); err == nil {
 		wantEnd(t, over, 0x107)
 	}
-	path, err := c.AddPath(harness.HTTP3Socket(t, "127.0.0.2"))
+	path, err := c.AddPath(framed.HTTP3Socket(t, "127.0.0.2"))
 	if err == nil {
 		err = errors.Join(path.Probe(t.Context()), path.Switch())
 	}
@@ -322,19 +323,19 @@ func TestHTTP3Certificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	pair.Leaf = nil
-	from := harness.HTTP3Socket(t, "127.0.0.1")
-	if c, err := harness.NewHTTP3Client(t.Context(), from, s.secure, &tls.Config{ServerName: host}); err == nil {
+	from := framed.HTTP3Socket(t, "127.0.0.1")
+	if c, err := framed.NewHTTP3Client(t.Context(), from, s.secure, &tls.Config{ServerName: host}); err == nil {
 		if r, err := c.Ask(get3("/")); err == nil {
 			t.Errorf("without a certificate: %+v", r)
 		}
 	}
 	secure := &tls.Config{ServerName: host, Certificates: []tls.Certificate{pair}, ClientSessionCache: tls.NewLRUClientSessionCache(1)}
-	c, err := harness.NewHTTP3Client(t.Context(), from, s.secure, secure)
+	c, err := framed.NewHTTP3Client(t.Context(), from, s.secure, secure)
 	if err != nil {
 		t.Fatal(err)
 	}
 	want3(t, c, 200, "", get3("/", "x-client-cert-subject", "CN=other", "x-forwarded-for", "10.0.0.1"))
-	want3(t, c, 421, "", harness.HTTP3Head("GET", "b.test", "/"))
+	want3(t, c, 421, "", framed.HTTP3Head("GET", "b.test", "/"))
 	c.Close()
 	for _, want := range []string{"{X-Client-Cert-Subject CN=ann}", "{X-Forwarded-For 127.0.0.1}", "{X-Forwarded-Proto https}"} {
 		if got := fmt.Sprint(s.member.Requests()[0].Fields); !strings.Contains(got, want) {

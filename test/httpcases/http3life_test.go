@@ -21,6 +21,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // holdingMember responds to /held when the returned function was called.
@@ -36,16 +37,16 @@ func holdingMember() (script harness.Script, arrived <-chan struct{}, release fu
 }
 
 // hold begins a request for /held on a new connection. The result checks its response.
-func hold(t *testing.T, s *site, arrived <-chan struct{}) (c *harness.HTTP3Client, check func()) {
+func hold(t *testing.T, s *site, arrived <-chan struct{}) (c *framed.HTTP3Client, check func()) {
 	t.Helper()
-	c = harness.DialHTTP3(t, s.secure, host)
+	c = framed.DialHTTP3(t, s.secure, host)
 	held, _ := c.Begin(get3("/held"))
 	held.SetDeadline(time.Time{})
 	held.Close()
 	<-arrived
 	return c, func() {
 		t.Helper()
-		if r, err := harness.AwaitHTTP3(held, nil); err != nil || r.Status != 200 {
+		if r, err := framed.AwaitHTTP3(held, nil); err != nil || r.Status != 200 {
 			t.Errorf("the request that was held: %v, %+v", err, r)
 		}
 	}
@@ -67,7 +68,7 @@ func TestHTTP3Upgrades(t *testing.T) {
 	script, arrived, release := holdingMember()
 	s, _ := startHTTP3(t, script, "  timeouts: {drain: 10m, response_header: 10m}", `https, address: "127.0.0.1`, `https, address: "`)
 	s.secure = strings.Replace(s.secure, "127.0.0.1", "127.0.0.7", 1) // each process must respond from this address
-	load := harness.StartHTTP3Load(t, harness.HTTP3Socket(t, "127.0.0.1"), s.secure, host, "/", harness.Scale(4, 16), 2*time.Millisecond)
+	load := framed.StartHTTP3Load(t, framed.HTTP3Socket(t, "127.0.0.1"), s.secure, host, "/", harness.Scale(4, 16), 2*time.Millisecond)
 	var checks []func()
 	var old []int
 	for i := range harness.Scale(2, 20) {
@@ -108,7 +109,7 @@ func TestHTTP3Reloads(t *testing.T) {
 			t.Fatal(why)
 		}
 	}
-	first := harness.DialHTTP3(t, s.secure, host)
+	first := framed.DialHTTP3(t, s.secure, host)
 	reload(strings.Replace(on, "c.test", "d.test", 1))
 	if want3(t, first, 200, "", get3("/")); first.MustLeave.Load() {
 		t.Error("a reload sends clients away")
@@ -142,7 +143,7 @@ func TestHTTP3Reloads(t *testing.T) {
 	if out, err := s.Upgrade(t); err != nil {
 		t.Fatal(err, out)
 	}
-	_, err := harness.NewHTTP3Client(t.Context(), harness.HTTP3Socket(t, "127.0.0.1"), s.secure, &tls.Config{ServerName: host})
+	_, err := framed.NewHTTP3Client(t.Context(), framed.HTTP3Socket(t, "127.0.0.1"), s.secure, &tls.Config{ServerName: host})
 	if refusal, ok := errors.AsType[*quic.TransportError](err); !ok || refusal.ErrorCode != quic.ConnectionRefused {
 		t.Errorf("the old process must begin no connection with its outdated configuration: %v", err)
 	}
@@ -166,7 +167,7 @@ func TestHTTP3Restart(t *testing.T) {
 	t.Parallel()
 	script, arrived, release := holdingMember()
 	s, _ := startHTTP3(t, script, "  state_dir: state")
-	lost := harness.DialHTTP3(t, s.secure, host)
+	lost := framed.DialHTTP3(t, s.secure, host)
 	want3(t, lost, 200, "", get3("/"))
 	s.KillAll()
 	s.StartAgain(t)
@@ -318,7 +319,7 @@ func readLate(t *testing.T, size int) {
 	s, _ := startHTTP3(t, func(c *harness.MemberConn, _ *harness.Request) {
 		c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", size, strings.Repeat("x", size)))
 	}, "")
-	c := harness.DialHTTP3(t, s.secure, host)
+	c := framed.DialHTTP3(t, s.secure, host)
 	stream, _ := c.Begin(get3("/"))
 	stream.Close()
 	stream.Peek(make([]byte, 1))
@@ -328,7 +329,7 @@ func readLate(t *testing.T, size int) {
 	case <-c.Context().Done():
 	case <-time.After(600 * time.Millisecond): // longer than packets need
 	}
-	if r, err := harness.AwaitHTTP3(stream, nil); err != nil || len(r.Body) != size {
+	if r, err := framed.AwaitHTTP3(stream, nil); err != nil || len(r.Body) != size {
 		t.Errorf("%v, %d bytes", err, len(r.Body))
 	}
 	c.Close()

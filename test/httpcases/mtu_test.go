@@ -8,6 +8,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // narrowPath loses the packets that IPv6 cannot carry with an MTU of 1280.
@@ -25,9 +26,9 @@ func TestHTTP3SmallestMTU(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	s, _ := startHTTP3(t, nil, "")
-	from := &quic.Transport{Conn: narrowPath{harness.HTTP3Socket(t, "127.0.0.1").Conn}}
+	from := &quic.Transport{Conn: narrowPath{framed.HTTP3Socket(t, "127.0.0.1").Conn}}
 	defer from.Close()
-	c, err := harness.NewHTTP3Client(t.Context(), from, s.secure, &tls.Config{ServerName: host})
+	c, err := framed.NewHTTP3Client(t.Context(), from, s.secure, &tls.Config{ServerName: host})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // unitsScript defines a function that writes the units which systemd itself needs. Each
@@ -321,7 +322,7 @@ services:
 	_, cert, key := harness.Certificate(t, "a.test")
 	s.mustRun("sh", "-c", `printf %s "$0" > /etc/jetway/pair.pem`, cert+key)
 	s.mustRun("systemctl", "start", "jetway")
-	l := harness.StartHTTP3Load(t, harness.HTTP3Socket(t, "127.0.0.1"), addr, "a.test", "/", 4, 10*time.Millisecond)
+	l := framed.StartHTTP3Load(t, framed.HTTP3Socket(t, "127.0.0.1"), addr, "a.test", "/", 4, 10*time.Millisecond)
 	l.Reach(t, 50)
 	for range harness.Scale(2, 10) {
 		for _, command := range []string{"systemctl restart jetway", "/usr/local/bin/jetway upgrade"} {

@@ -13,6 +13,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"jetway/test/harness"
+	"jetway/test/harness/framed"
 )
 
 // TestHTTP3Moves: clients with HTTP/3 lose no request in a handover. After a crash, the peer tells them that their connection is gone.
@@ -26,12 +27,12 @@ func TestHTTP3Moves(t *testing.T) {
 	}
 	w := newWorld(t, setup{listener: ", http3: true, tls: {certificates: [{cert_file: " + pair + ", key_file: " + pair + "}]}"})
 	var from *quic.Transport
-	w.within("cl", func() { from = harness.HTTP3Socket(t, w.net+"100") })
+	w.within("cl", func() { from = framed.HTTP3Socket(t, w.net+"100") })
 	for range repeats(1) {
 		w.unlessPaused(t, func() (wrong []string) {
 			active, other := w.active()
-			l := harness.StartHTTP3Load(t, from, w.virtual(), "as.example.com", "/", 8, 5*time.Millisecond)
-			large := harness.StartHTTP3Load(t, from, w.virtual(), "as.example.com", "/large", 3, 200*time.Millisecond) // these connections close slowly
+			l := framed.StartHTTP3Load(t, from, w.virtual(), "as.example.com", "/", 8, 5*time.Millisecond)
+			large := framed.StartHTTP3Load(t, from, w.virtual(), "as.example.com", "/large", 3, 200*time.Millisecond) // these connections close slowly
 			defer large.Stop()
 			l.Reach(t, 200)
 			out, err := active.command("handover")
@@ -59,12 +60,12 @@ func TestHTTP3Moves(t *testing.T) {
 
 	w.settled()
 	active, other := w.active()
-	ask := func(c *harness.HTTP3Client) error {
-		_, err := c.Ask(harness.HTTP3Head("GET", "as.example.com", "/"))
+	ask := func(c *framed.HTTP3Client) error {
+		_, err := c.Ask(framed.HTTP3Head("GET", "as.example.com", "/"))
 		return err
 	}
-	connect := func() *harness.HTTP3Client {
-		c, err := harness.NewHTTP3Client(t.Context(), from, w.virtual(), &tls.Config{ServerName: "as.example.com"})
+	connect := func() *framed.HTTP3Client {
+		c, err := framed.NewHTTP3Client(t.Context(), from, w.virtual(), &tls.Config{ServerName: "as.example.com"})
 		if err == nil {
 			err = ask(c)
 		}

@@ -1,4 +1,4 @@
-package harness
+package framed
 
 import (
 	"bytes"
@@ -19,6 +19,8 @@ import (
 	"github.com/quic-go/qpack"
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/quicvarint"
+
+	"jetway/test/harness"
 )
 
 // HTTP3Client is an HTTP/3 connection for raw frames. It repeats nothing.
@@ -61,7 +63,7 @@ func NewHTTP3Client(ctx context.Context, from *quic.Transport, addr string, secu
 		return nil, err
 	}
 	secure.InsecureSkipVerify, secure.NextProtos = true, []string{"h3"}
-	conn, err := from.Dial(ctx, to, secure, &quic.Config{HandshakeIdleTimeout: ClientTimeout, MaxIdleTimeout: ClientTimeout})
+	conn, err := from.Dial(ctx, to, secure, &quic.Config{HandshakeIdleTimeout: harness.ClientTimeout, MaxIdleTimeout: harness.ClientTimeout})
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +117,7 @@ func (c *HTTP3Client) Begin(frames ...[]byte) (*quic.Stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.SetDeadline(time.Now().Add(ClientTimeout))
+	s.SetDeadline(time.Now().Add(harness.ClientTimeout))
 	s.Write(bytes.Join(frames, nil)) // the response can come before the end
 	return s, nil
 }
@@ -166,7 +168,7 @@ func AwaitHTTP3(s *quic.Stream, done func(*HTTP2Response) bool) (r HTTP2Response
 }
 
 func (r *HTTP2Response) addHTTP3Fields(block []byte) error {
-	var fields []Field
+	var fields []harness.Field
 	status, next := 0, qpack.NewDecoder().Decode(block)
 	for f, err := next(); err != io.EOF; f, err = next() {
 		switch {
@@ -175,7 +177,7 @@ func (r *HTTP2Response) addHTTP3Fields(block []byte) error {
 		case f.Name == ":status":
 			status, _ = strconv.Atoi(f.Value)
 		default:
-			fields = append(fields, Field{Name: f.Name, Value: f.Value})
+			fields = append(fields, harness.Field{Name: f.Name, Value: f.Value})
 		}
 	}
 	switch {
@@ -189,13 +191,11 @@ func (r *HTTP2Response) addHTTP3Fields(block []byte) error {
 	return nil
 }
 
-// StartHTTP3Load is StartLoad over HTTP/3, with GET and POST in turn. If Jetway tells them to leave, half of the
+// StartHTTP3Load is harness.StartLoad over HTTP/3, with GET and POST in turn. If Jetway tells them to leave, half of the
 // clients keep the old connection open, as browsers do.
-func StartHTTP3Load(t testing.TB, from *quic.Transport, addr, host, path string, n int, pace time.Duration) *Load {
-	ctx, cancel := context.WithCancel(context.Background())
-	l := &Load{cancel: cancel}
+func StartHTTP3Load(t testing.TB, from *quic.Transport, addr, host, path string, n int, pace time.Duration) *harness.Load {
 	requests := [2][]byte{HTTP3Head("GET", host, path), append(HTTP3Head("POST", host, path, "content-length", "5000"), HTTP3Frame(0, strings.Repeat("x", 5000))...)}
-	connection := func(closes bool) error {
+	return harness.StartLoadOf(t, n, pace, func(ctx context.Context, l *harness.Load, client int) error {
 		c, err := NewHTTP3Client(context.Background(), from, addr, &tls.Config{ServerName: host})
 		if err != nil {
 			return err
@@ -206,24 +206,12 @@ func StartHTTP3Load(t testing.TB, from *quic.Transport, addr, host, path string,
 				c.Close()
 				return cmp.Or(err, fmt.Errorf("status %d: %s", r.Status, r.Body))
 			}
-			l.record(time.Since(start))
+			l.Record(time.Since(start))
 			time.Sleep(pace)
 		}
-		if closes || ctx.Err() != nil {
+		if client%2 == 0 || ctx.Err() != nil {
 			c.Close()
 		}
 		return nil
-	}
-	for i := range n {
-		l.wg.Go(func() {
-			for ctx.Err() == nil {
-				if err := connection(i%2 == 0); err != nil {
-					l.Failed.Add(1)
-					l.first.CompareAndSwap(nil, err.Error())
-				}
-			}
-		})
-	}
-	t.Cleanup(l.Stop)
-	return l
+	})
 }

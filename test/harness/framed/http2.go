@@ -1,4 +1,5 @@
-package harness
+// Package framed has the clients of HTTP/2 and HTTP/3 for tests. It is apart from harness, so that other tests need not link their libraries.
+package framed
 
 import (
 	"bytes"
@@ -13,6 +14,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"jetway/test/harness"
 )
 
 // HTTP2Client is an HTTP/2 connection for raw frames. Its Framer writes them. Only one
@@ -38,9 +41,9 @@ type HTTP2Client struct {
 type HTTP2Response struct {
 	Status   int
 	Interim  []int
-	Fields   []Field // of the final headers
+	Fields   []harness.Field // of the final headers
 	Body     []byte
-	Trailers []Field
+	Trailers []harness.Field
 	Complete bool
 	Reset    http2.ErrCode // valid if IsReset
 	IsReset  bool
@@ -50,7 +53,7 @@ type HTTP2Response struct {
 // when the test ends.
 func DialHTTP2(t testing.TB, addr, serverName string, settings ...http2.Setting) *HTTP2Client {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", addr, ClientTimeout)
+	conn, err := net.DialTimeout("tcp", addr, harness.ClientTimeout)
 	if err == nil && serverName != "" {
 		secure := tls.Client(conn, &tls.Config{ServerName: serverName, InsecureSkipVerify: true, NextProtos: []string{"h2"}})
 		if err = secure.Handshake(); err == nil && secure.ConnectionState().NegotiatedProtocol != "h2" {
@@ -119,7 +122,7 @@ func (c *HTTP2Client) Await(id uint32, done func(*HTTP2Response) bool) (HTTP2Res
 	if done == nil {
 		done = func(r *HTTP2Response) bool { return r.Complete }
 	}
-	defer time.AfterFunc(ClientTimeout, func() { c.Conn.Close() }).Stop()
+	defer time.AfterFunc(harness.ClientTimeout, func() { c.Conn.Close() }).Stop()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for {
@@ -139,7 +142,7 @@ func (c *HTTP2Client) Await(id uint32, done func(*HTTP2Response) bool) (HTTP2Res
 // AwaitEnd waits until the server closes the connection, and returns the codes of its
 // GOAWAY frames.
 func (c *HTTP2Client) AwaitEnd() []http2.ErrCode {
-	defer time.AfterFunc(ClientTimeout, func() { c.Conn.Close() }).Stop()
+	defer time.AfterFunc(harness.ClientTimeout, func() { c.Conn.Close() }).Stop()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for c.err == nil {
@@ -217,9 +220,9 @@ func (c *HTTP2Client) handle(f http2.Frame, replies *http2.Framer) error {
 		s.Complete = f.StreamEnded()
 	case *http2.MetaHeadersFrame:
 		s := c.response(id)
-		var fields []Field
+		var fields []harness.Field
 		for _, field := range f.RegularFields() {
-			fields = append(fields, Field{Name: field.Name, Value: field.Value})
+			fields = append(fields, harness.Field{Name: field.Name, Value: field.Value})
 		}
 		status, _ := strconv.Atoi(f.PseudoValue("status"))
 		switch {
