@@ -189,8 +189,8 @@ func (d *Changes) compareHosts(before, after *Side) {
 		b, a := serviceAndSubDomainsOf(before.hosts[p]), serviceAndSubDomainsOf(after.hosts[p])
 		if b != a {
 			d.Hosts = append(d.Hosts, HostChange{p, b, a})
-		} else if x, y := accessOf(before.hosts[p]), accessOf(after.hosts[p]); x != y && !allLetInTheSame(slices.Concat(before.hosts[p], after.hosts[p])) {
-			d.Remarks = append(d.Remarks, fmt.Sprintf("host %s: access changes from %s to %s", p, x, y))
+		} else if change := accessChange(before.hosts[p], after.hosts[p]); change != "" {
+			d.Remarks = append(d.Remarks, "host "+p+": "+change)
 		}
 	}
 }
@@ -210,33 +210,6 @@ func serviceAndSubDomainsOf(clusters []*balancer.ClusterConfig) string {
 		return ""
 	}
 	return config.ServiceAndSubDomains(clusters)
-}
-
-// accessOf returns the listeners and client networks that may reach the
-// clusters of a host.
-func accessOf(clusters []*balancer.ClusterConfig) string {
-	var parts []string
-	for _, c := range clusters {
-		parts = append(parts, c.Key.Domain+": "+clientsOf(c))
-	}
-	slices.Sort(parts)
-	return strings.Join(parts, ", ")
-}
-
-func clientsOf(c *balancer.ClusterConfig) string {
-	text := "all clients"
-	if len(c.AllowFrom) > 0 {
-		text = fmt.Sprint("clients in ", slices.SortedFunc(slices.Values(c.AllowFrom), netip.Prefix.Compare))
-	}
-	if len(c.Listeners) > 0 {
-		text += fmt.Sprint(" of the listeners ", slices.Sorted(slices.Values(c.Listeners)))
-	}
-	return text
-}
-
-// allLetInTheSame reports whether it makes no difference for access which of the clusters a request gets.
-func allLetInTheSame(clusters []*balancer.ClusterConfig) bool {
-	return !slices.ContainsFunc(clusters, func(c *balancer.ClusterConfig) bool { return clientsOf(c) != clientsOf(clusters[0]) })
 }
 
 // compareTenants routes a request of each of the named tenants with both

@@ -94,8 +94,26 @@ func TestRemarkOnAccess(t *testing.T) {
 	f(one, "domains: {d: {}, e: {tenants: [bank], "+inner+"}}", true)
 	f("domains: {d: {"+inner+"}, e: {tenants: [bank]}}", "domains: {d: {}, e: {tenants: [bank], "+inner+"}}", true)
 	f("domains: {d: {"+inner+"}, e: {tenants: [bank]}}", "domains: {f: {}, g: {tenants: [bank], "+inner+"}}", true)
-	got := Compare(side(inner+", "+one), side("listeners: [http], "+one)).Remarks
-	if want := "from d: clients in [10.0.0.0/8] to d: all clients of the listeners [http]"; !strings.Contains(fmt.Sprint(got), want) {
-		t.Errorf("%q lacks %q", got, want)
+
+	says := func(before, after, want string) {
+		t.Helper()
+		got := Compare(side(before), side(after)).Remarks
+		if !slices.ContainsFunc(got, func(remark string) bool { return strings.HasSuffix(remark, ": access changes "+want) }) {
+			t.Errorf("%.500q lacks %q", got, want)
+		}
 	}
+	networks := func(first, end int) string {
+		var list []string
+		for i := first; i < end; i++ {
+			list = append(list, fmt.Sprintf("10.%d.%d.0/24", i/256, i%256))
+		}
+		return "allow_from: [" + strings.Join(list, ", ") + "]"
+	}
+	bank := func(access string) string { return "domains: {d: {}, e: {tenants: [bank], " + access + "}}" }
+	says(inner+", "+one, "listeners: [http], "+one, "from d: clients in [10.0.0.0/8] to d: all clients of the listeners [http]")
+	says(one, bank(inner), "from d: all clients to e: clients in [10.0.0.0/8], d: all clients")
+	says(bank(networks(0, 1)), bank(networks(0, 2)), "from e: clients in [10.0.0.0/24] to e: clients in [10.0.0.0/24 10.0.1.0/24]")
+	says(bank(networks(0, 2000)), bank(networks(0, 2001)), "from e: clients in 2000 unchanged networks to e: clients in [10.7.208.0/24] and 2000 unchanged networks")
+	says(two, bank(networks(0, 2000)), "from e: all clients to e: clients in [10.0.0.0/24 10.0.1.0/24 10.0.2.0/24 10.0.3.0/24 10.0.4.0/24 "+
+		"10.0.5.0/24 10.0.6.0/24 10.0.7.0/24 10.0.8.0/24 10.0.9.0/24] and 1990 more")
 }

@@ -374,8 +374,10 @@ func (s *Side) serves(own *tenant.OwnHost, clusters map[balancer.ClusterID]*bala
 	return len(c.Listeners)+len(c.AllowFrom) == 0
 }
 
+// few is how many items of a list a message names.
+const few = 10
+
 func fewOf(names []string) string {
-	const few = 10
 	if len(names) > few {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:few], ", "), len(names)-few)
 	}
