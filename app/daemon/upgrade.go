@@ -184,8 +184,8 @@ func (p *program) try(ctx context.Context) error {
 	c := exec.CommandContext(ctx, p.path, "version")
 	c.WaitDelay = time.Second
 	out, err := c.CombinedOutput()
-	if ctx.Err() != nil {
-		err = context.Cause(ctx)
+	if ctx.Err() != nil { // it may only be slow
+		return context.Cause(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("the program does not work: %w %s", err, bytes.TrimSpace(out[:min(len(out), outputMax)]))

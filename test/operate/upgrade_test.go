@@ -246,6 +246,9 @@ func TestFailedUpgrade(t *testing.T) {
 	f("a program that ends", "no such library")
 	harness.Install(t, program, []byte("#!/bin/sh\nexec sleep 1000\n"))
 	f("a program that hangs", "not ready after 100ms", "--timeout", "100ms")
+	if out, _ := s.Upgrade(t, "--timeout", "1ms"); !strings.Contains(out, "not ready after 1ms") || strings.Contains(out, "does not work") {
+		t.Errorf("the program is blamed for a short timeout: %s", out)
+	}
 	harness.Install(t, program, []byte("#!/bin/sh\n[ $1 = version ] || exit 3\n"))
 	f("a load balancer that ends", "ended before it was ready")
 	harness.Install(t, program, []byte("#!/bin/sh\n[ $1 = version ] || exec sleep 1000\n"))
