@@ -42,7 +42,8 @@ that would end; "jetway apply --dry-run" finds these two. It does not see the
 own hosts in a database or service. Nor does it see those of inactive tenants.
 It ignores members from gossip, moves, secrets and rules with sub_domain, and can
 miss a removed plan of stored tenants. It compares listeners only by name, and
-counts the removal of a list that let everybody in as a loss.
+counts the removal of a list that let everybody in as a loss. If allow_from grows,
+the loss shows the whole former list.
 
 The output of --print can get a warning for a default that it spells out, and
 takes keys of pages from the defaults again that an "off" in between has removed.

@@ -32,7 +32,8 @@ waits for "jetway reload" takes effect, so look at "jetway status" first. A tena
 file that waits makes the command fail. So does a stop meanwhile, with an error
 about the socket, and a relative -c whose working folder is gone ("getwd").
 Orders and tokens of a tenant that 0.3.0 has removed stay listed until
-"jetway tenants remove NAME --id ID".
+"jetway tenants remove NAME --id ID". If the program is a script, a failed upgrade
+does not end its children. End them yourself, because they keep the ports.
 
 With --if-needed, Jetway only reloads its configuration if that is enough. So no
 WebSocket ends. Like "jetway reload", this applies all that waits.`,
@@ -44,7 +45,7 @@ WebSocket ends. Like "jetway reload", this applies all that waits.`,
 	var timeout time.Duration
 	var output outputFormat
 	c.Flags().BoolVar(&o.IfNeeded, "if-needed", false, "only reload the configuration if that is enough")
-	c.Flags().DurationVar(&timeout, "timeout", time.Minute, "longest time that the new process may need to become ready")
+	c.Flags().DurationVar(&timeout, "timeout", time.Minute, "longest time that the new process may need to become ready; 0 or less means the default")
 	cl := clientFlags(c)
 	outputFlag(c, &output)
 	c.RunE = func(c *cobra.Command, _ []string) error {

@@ -228,7 +228,7 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 	if o.TimeoutSeconds > 0 {
 		timeout = time.Duration(o.TimeoutSeconds * float64(time.Second))
 	}
-	late := fmt.Errorf("the new process was not ready after %v; the log has its messages", timeout)
+	late := fmt.Errorf("the new process was not ready after %v; its messages, if any, are in the log", timeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, late)
 	defer cancel()
 	for lb.orders.Store.Waiting() { // the new process would take its orders for all
