@@ -93,7 +93,7 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 	f := &fixture{state: Ready, level: "info"}
 	alone, _ := standby.New(standby.Config{}, standby.OwnIdentity{}, standby.Options{}, zerolog.Nop()) // only keys can fail
 	counts := usage.New(usage.Options{Meter: meter.New(time.Now()), Peers: alone, Store: records})
-	env := &order.Env{Store: records, Router: router, Scaler: scaler, Tracer: trace.New(zerolog.Nop()), Log: zerolog.New(&f.log), HasEarlierPeer: func() bool { return false },
+	env := &order.Env{Store: records, Router: router, Scaler: scaler, Tracer: trace.New(zerolog.Nop()), Log: zerolog.New(&f.log),
 		Releases: release.New(release.Options{Router: router, Usage: counts, Peers: alone, Store: records}),
 		State:    func() order.State { return map[State]order.State{Draining: order.Stopping}[f.state] }}
 	env.Book, env.Stored, env.DirectoryConfig = router.Table().Orders(), stored.New(records, nil), func() *directory.Config { return &directory.Config{} }

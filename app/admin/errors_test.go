@@ -7,11 +7,9 @@ import (
 	"testing"
 
 	"jetway/app/order"
-	"jetway/internal/compat"
 	"jetway/internal/problem"
 )
 
-// TestErrorCodes also checks the texts by which the commands of earlier releases know an error.
 func TestErrorCodes(t *testing.T) {
 	s := newFixture(t, Config{})
 	f := func(r *http.Request, want problem.Code) {
@@ -21,9 +19,6 @@ func TestErrorCodes(t *testing.T) {
 		var v ErrorResponse
 		if err := json.Unmarshal(w.Body.Bytes(), &v); err != nil || v.Code != want {
 			t.Errorf("got %s, want the code %s", w.Body, want)
-		}
-		if old := compat.ErrorCode(w.Code, v.Error); want != codeOfStatus(w.Code) && old != want {
-			t.Errorf("an earlier release takes %q for %q, want %s", v.Error, old, want)
 		}
 	}
 	f(request("GET", "/api/v1/nothing"), problem.UnknownEndpoint)

@@ -12,7 +12,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -25,7 +24,6 @@ import (
 	"jetway/app/order"
 	"jetway/app/standby"
 	"jetway/balancer"
-	"jetway/internal/compat"
 	"jetway/internal/problem"
 	"jetway/tenant"
 	"jetway/test/harness"
@@ -428,8 +426,7 @@ func TestOpenAPI(t *testing.T) {
 			continue // free form
 		}
 		for key := range body {
-			isOld := func(n compat.Name) bool { return "/api/v1/"+n.Where == path && n.Old == key }
-			if schema.Properties[key] == nil && !slices.ContainsFunc(compat.Names(), isOld) {
+			if schema.Properties[key] == nil {
 				t.Errorf("%s answers %q, which the document does not have", path, key)
 			}
 		}

@@ -154,7 +154,7 @@ func withPeer(r *rig) *replica.Reports[Report] {
 	r.peers = relayPeer{both, "a"}
 	r.run()
 	relayPeer{both, "b"}.join(peer)
-	r.sizes.TakeSize("", new(3), true)
+	r.sizes.set(new(3))
 	r.want(r.after(10500*time.Millisecond), "3 up, 0 draining")
 	return &peer.Reports
 }
@@ -223,7 +223,7 @@ func TestLeaderAdoptsOrdersOfAnother(t *testing.T) {
 		state, _ := json.Marshal(SavedState{FollowsOrders: true, Clusters: map[string]*SavedCluster{simKey.String(): {Starts: []*PendingStart{start}}}})
 		peer.Publish(Report{StateSerial: 1000, SavedState: state})
 		r.peers.AwaitPeers(0)
-		r.sizes.TakeSize("", new(5), true)
+		r.sizes.set(new(5))
 		r.want(r.after(20*time.Second), "3 up, 0 draining")
 	})
 }

@@ -20,7 +20,7 @@ func TestSizeAfterDrainTime(t *testing.T) {
 		r.scale(new(0))
 		r.want(r.after(time.Second), "0 up, 3 draining")
 		r.end()
-		r.sizes.TakeSize("", new(2), true)
+		r.sizes.set(new(2))
 		time.Sleep(2 * r.settings.DrainTimeout)
 		starts := len(r.starts())
 		r.run()

@@ -188,7 +188,7 @@ func (o *sizeOrders) SizeOrder(string) (*int, int64) {
 	return o.size, o.number
 }
 
-func (o *sizeOrders) TakeSize(_ string, size *int, _ bool) {
+func (o *sizeOrders) set(size *int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.size, o.number = size, o.number+1
@@ -196,9 +196,9 @@ func (o *sizeOrders) TakeSize(_ string, size *int, _ bool) {
 
 // scale gives an order as an operator does; nil: release.
 func (r *rig) scale(size *int) error {
-	err := r.scaler.CheckSize(simKey, size, false)
+	err := r.scaler.CheckSize(simKey, size)
 	if err == nil {
-		r.sizes.TakeSize("", size, true)
+		r.sizes.set(size)
 		r.scaler.FollowSizes()
 	}
 	return err

@@ -431,33 +431,8 @@ func TestScalerManual(t *testing.T) {
 			t.Error(err)
 		}
 		r.want(r.after(time.Minute), "10 up, 0 draining")
-		if err := r.scaler.CheckSize(balancer.ClusterID{Domain: "other"}, nil, false); !errors.Is(err, ErrUnknownCluster) {
+		if err := r.scaler.CheckSize(balancer.ClusterID{Domain: "other"}, nil); !errors.Is(err, ErrUnknownCluster) {
 			t.Error(err)
-		}
-	})
-}
-
-// TestSizesForEarlierRelease: they are written on request, also by a process that does not lead yet.
-func TestSizesForEarlierRelease(t *testing.T) {
-	inRig(t, func(r *rig) {
-		r.dir = t.TempDir()
-		r.run()
-		r.after(1500 * time.Millisecond)
-		for _, size := range []*int{new(3), nil} {
-			r.scaler.mu.Lock()
-			r.scaler.leader = false
-			r.scaler.mu.Unlock()
-			r.scale(size)
-			r.scaler.SaveSizes()
-			past, err := (&stateStore{dir: r.dir}).load()
-			if err != nil || past == nil || len(past.Clusters) != 1 {
-				t.Fatal(past, err)
-			}
-			for _, c := range past.Clusters {
-				if !sameSize(c.ManualSize, size) {
-					t.Errorf("the file has %v, want %v", c.ManualSize, size)
-				}
-			}
 		}
 	})
 }

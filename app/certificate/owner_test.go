@@ -12,7 +12,6 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
-	"jetway/internal/replica"
 	"jetway/internal/store"
 	"jetway/tenant"
 )
@@ -36,12 +35,11 @@ func startLeader(t *testing.T, who tenant.Who, ownHost OwnHost) *Manager {
 	return m
 }
 
-// TestDeletionLasts: a deleted tenant's certificate ends also if the directory is down at first, or 0.3.0 brings it back.
+// TestDeletionLasts: a deleted tenant's certificate ends also if the directory is down at first.
 func TestDeletionLasts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var isUp atomic.Bool
 		m := startLeader(t, tenant.Who{ID: 5}, func(string, netip.Addr) (string, tenant.Who, bool) { return "", tenant.Who{}, isUp.Load() })
-		old := m.Earlier().Give("shop.de")
 		m.RemoveOfDeleted()
 		if time.Sleep(time.Minute); !m.store.has("shop.de") {
 			t.Fatal("it has ended, although another tenant could have the host")
@@ -49,15 +47,6 @@ func TestDeletionLasts(t *testing.T) {
 		isUp.Store(true)
 		if time.Sleep(time.Minute); m.store.has("shop.de") {
 			t.Error("it stays when the directory is back")
-		}
-		m.RemoveOfDeleted()
-		time.Sleep(time.Minute)
-		old.Stamp = replica.StampOf(time.Now())
-		if _, err := m.Earlier().Take("shop.de", old); err != nil {
-			t.Fatal(err)
-		}
-		if time.Sleep(time.Minute); m.store.has("shop.de") {
-			t.Error("a peer that was cut off has brought it back")
 		}
 	})
 }

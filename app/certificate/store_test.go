@@ -148,40 +148,6 @@ func TestMerge(t *testing.T) {
 	})
 }
 
-// TestRestartKeepsOrders: a load balancer that starts with old files does not undo what the others have done, in either form.
-func TestRestartKeepsOrders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const host, gone = "shop.example.com", "old.example.com"
-		w, a, b := newPair(t)
-		for _, h := range []string{host, gone} {
-			recordsOf(a).update(h, func(r *record) { r.OnDemand, r.Issued = true, issue(t, h, 90) })
-		}
-		time.Sleep(time.Second)
-		dir := t.TempDir()
-		if _, err := (Earlier{recordsOf(a)}).Export(dir); err != nil {
-			t.Fatal(err)
-		}
-		if info, err := os.Stat(filepath.Join(dir, "certificates", host+".json")); err != nil || info.Mode().Perm() != 0o600 {
-			t.Fatalf("the file is %v, %v", info, err)
-		}
-		w.Crash(a)
-		recordsOf(b).update(host, func(r *record) { r.Order = &order{URL: "https://ca.test/1"} })
-		recordsOf(b).remove(gone)
-		w.Start(a)
-		for range 2 { // before and after it has met the other one
-			if taken := (Earlier{recordsOf(a)}).Import(dir); len(taken) != 2 {
-				t.Errorf("it has imported %v", taken)
-			}
-			time.Sleep(5 * time.Second)
-			for _, h := range w.Hosts {
-				if s := recordsOf(h); s.get(host).Order == nil || len(s.onDemand()) != 1 || s.certificate(gone) != nil {
-					t.Errorf("%s has the hosts %v and the order %v", h.Name, s.onDemand(), s.get(host).Order)
-				}
-			}
-		}
-	})
-}
-
 func TestRenewAt(t *testing.T) {
 	i := issue(t, "a.example.com", 90)
 	end := i.notAfter

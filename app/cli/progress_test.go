@@ -14,7 +14,7 @@ type busyJetway struct{ refusals int }
 
 func (b *busyJetway) RoundTrip(*http.Request) (*http.Response, error) {
 	if b.refusals--; b.refusals >= 0 {
-		body := []string{`{"error":"other words","code":"busy"}`, `{"error":"try again in a moment"}`}[b.refusals%2] // of this release, and an earlier one
+		body := `{"error":"other words","code":"busy"}`
 		return &http.Response{StatusCode: http.StatusServiceUnavailable, Body: io.NopCloser(strings.NewReader(body))}, nil
 	}
 	time.Sleep(10 * time.Second)

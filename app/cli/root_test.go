@@ -344,7 +344,6 @@ func TestMemberFlags(t *testing.T) {
 	f("web1-9763", "0.0.0.0:7946", "", "--domain=d", "--map=8280=9763", "--join=127.0.0.1:7946", "--join=10.0.0.1:7946")
 	f("w1.d", "10.0.0.2:1", "", "--domain=d", "--id=w1", "--http=80", "--bind=10.0.0.2:1")
 	f("", "", "--domain is missing", "--http=80")
-	f("", "", "expected the number of a release", "--domain=d", "--http=80", "--compatibility=0.9")
 	f("", "", "no port is given", "--domain=d")
 	f("", "", `--map "8280"`, "--domain=d", "--map=8280")
 	f("", "", `--map "0=1"`, "--domain=d", "--map=0=1")

@@ -84,7 +84,6 @@ func TestElasticMalformed(t *testing.T) {
 	f("AUTOSCALE", "stable_window: |999ms", `"999ms" is wrong for "stable_window"`, window)
 	f("AUTOSCALE", "panic_window: |61m", `"61m" is wrong for "panic_window"`, window)
 	f("AUTOSCALE", "scale_down_delay: |0s", `"0s" is wrong for "scale_down_delay"`, window)
-	f("AUTOSCALE", "scale_down_delay: 1m\n      |calm: 5m", `key "calm" is the old name of "scale_down_delay"`, "only")
 	f("AUTOSCALE", "drain: |5", `"5" is wrong for "drain"`, "duration")
 	f("AUTOSCALE", "dry_run: |maybe", `"maybe" is wrong for "dry_run"`, "true or false")
 	f("AUTOSCALE", "|targets: 5", `targets`, "target")

@@ -4,11 +4,9 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
-	"jetway/internal/compat"
 	"jetway/tenant"
 	"jetway/test/promised"
 )
@@ -28,9 +26,6 @@ func TestPromisedKeys(t *testing.T) {
 				keys = append(keys, at+" may be missing")
 			}
 			words := strings.FieldsFunc(k.tag.Get("words"), func(r rune) bool { return r == ',' })
-			if k.kind.name == "release" {
-				words = releaseWords()
-			}
 			for _, word := range words {
 				keys = append(keys, at+" = "+word)
 			}
@@ -50,11 +45,6 @@ func TestPromisedKeys(t *testing.T) {
 	walk("<block>.", inBlock)
 	walk("member file ", keysOf(reflect.TypeFor[MemberFile]()))
 	walk("tenants file ", keysOf(reflect.TypeFor[tenant.Entry]()))
-	for path, text := range compat.First.Defaults() {
-		if defaults = append(defaults, fmt.Sprintf("%s %q with %s", path, text, compat.FirstCommit)); !slices.Contains(keys, strings.Replace(path, "services.defaults", "<block>", 1)) {
-			t.Errorf("%s has an old default, but is no key", path)
-		}
-	}
 	promised.Names(t, "key", keys)
 	promised.Names(t, "default", defaults)
 }

@@ -243,8 +243,6 @@ func TestEditorSchema(t *testing.T) {
 		case k.kind.name == "true or false":
 			return map[string]any{"type": []string{"boolean", "string", "integer"}, "minimum": 0, "maximum": 1,
 				"pattern": `\$\{|^(` + anyCase(onWords+"|"+offWords) + `)$`}
-		case k.kind.name == "release":
-			text = map[string]any{"anyOf": []any{map[string]any{"enum": releaseWords()}, map[string]any{"type": "number"}, map[string]any{"type": "string", "pattern": `^v?\d+\.\d+(\.\d+)?$`}}}
 		case words != "":
 			list := strings.Split(strings.ToLower(words), ",")
 			forms := []any{map[string]any{"enum": list}, map[string]any{"type": "string", "pattern": `\$\{|^(` + anyCase(strings.Join(list, "|")) + `)$`}}

@@ -7,21 +7,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"jetway/app/admin"
-	"jetway/app/autoscale"
-	"jetway/app/bridge"
-	"jetway/app/migrate"
-	"jetway/app/order"
-	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/test/harness"
 )
@@ -134,91 +125,6 @@ func TestApplyKeys(t *testing.T) {
 			t.Errorf("%v, %v, %q, %q, %+v, %+v", err, failed, written, name, p, done)
 		}
 	}
-}
-
-// TestEndedKeysGoBack: the earlier release knows no deletions, so it gets their keys as revoked ones.
-func TestEndedKeysGoBack(t *testing.T) {
-	hash := tenant.KeyHash(sha256.Sum256([]byte("k")))
-	dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys})
-	lb.orders.restore(dir)
-	defer lb.orders.folder.Close()
-	lb.orders.EndKeys([]tenant.KeyHash{hash})
-	if err := lb.orders.Store.Save(); err != nil || !migrate.IsRaised(dir) {
-		t.Errorf("the earlier release would start without the key: %v", err)
-	}
-	err := lb.orders.oldFiles.Export()
-	if text, _ := os.ReadFile(filepath.Join(dir, "revoked-keys.json")); err != nil || !strings.Contains(string(text), hash.String()) {
-		t.Errorf("%s, %v", text, err)
-	}
-}
-
-// askedSizes calls a function when the scaler asks for a size.
-type askedSizes struct {
-	autoscale.SizeOrders
-	asked func()
-}
-
-func (s *askedSizes) SizeOrder(string) (*int, int64) { s.asked(); return nil, 0 }
-
-// TestOrderWhileGoingBack: an order that comes during an export is in the old files, or keeps the earlier release from starting.
-func TestOrderWhileGoingBack(t *testing.T) {
-	hash := tenant.KeyHash(sha256.Sum256([]byte("k")))
-	dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys})
-	k, exported, isSaved := lb.orders, make(chan struct{}), new(atomic.Bool)
-	slow := k.Store.Table(store.Kind{Name: "slow", Changed: func(_, _ store.Record, _ store.Origin) { isSaved.Store(true); <-exported }})
-	k.restore(dir)
-	defer k.folder.Close()
-	var cfg autoscale.Config
-	var err error
-	cfg.Clusters = slices.Grow(cfg.Clusters, 1)[:1]
-	sizes := &askedSizes{asked: func() {}}
-	if k.Scaler, err = autoscale.New(cfg, autoscale.Options{Sizes: sizes}); err != nil {
-		t.Fatal(err)
-	}
-	var ordering sync.WaitGroup
-	sizes.asked = func() {
-		ordering.Go(func() {
-			k.Store.Update(true, func(b *store.Batch) error {
-				b.Add(slow, store.Record{Key: "first"})
-				b.Add(k.Table(order.Revocations), order.Revocation(hash, time.Now()))
-				return nil
-			})
-		})
-		stacks := make([]byte, 1<<20)
-		harness.Eventually(t, "the order is saved, or waits for the export", func() bool {
-			return isSaved.Load() || strings.Count(string(stacks[:runtime.Stack(stacks, true)]), "store.(*Store).Update(") > 1
-		})
-	}
-	err = k.oldFiles.Export()
-	close(exported)
-	ordering.Wait()
-	if text, _ := os.ReadFile(filepath.Join(dir, "revoked-keys.json")); err != nil || !isSaved.Load() || !migrate.IsRaised(dir) && !strings.Contains(string(text), hash.String()) {
-		t.Errorf("the earlier release would start with %s: %v", text, err)
-	}
-}
-
-// TestNoticeOfEarlierSite: a site of 0.3.0 sends a revocation only once, so it must hear if a restart would forget it.
-func TestNoticeOfEarlierSite(t *testing.T) {
-	dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys})
-	f := func(notice string, want bool) {
-		t.Helper()
-		var m bridge.SiteMessage
-		if err := json.Unmarshal([]byte(`{"notice":`+notice+`}`), &m); err != nil {
-			t.Fatal(err)
-		}
-		if got := lb.orders.bridge.ServeSite(t.Context(), &m).Notice != nil; got != want {
-			t.Errorf("%s is confirmed: %t", notice, got)
-		}
-	}
-	hash := tenant.KeyHash(sha256.Sum256([]byte("k")))
-	revocation := fmt.Sprintf(`{"revoke":"%s"}`, hash)
-	if f(revocation, false); !lb.tenants.revoked.Has(hash) { // it has no disk yet
-		t.Error("the key counts")
-	}
-	f(`{"purge":{}}`, true) // a restart empties the cache
-	lb.ownsState.Store(true)
-	lb.orders.restore(dir)
-	f(revocation, true)
 }
 
 func TestNameChangesHandsInOneEdit(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 	"jetway/app/hosts"
 	"jetway/app/order"
 	"jetway/internal/replica"
+	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/orders"
 	"jetway/test/harness"
@@ -306,13 +307,19 @@ func TestCertificateEndsWithTenantOfService(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer lb.tenants.current().close()
+	var isTaken atomic.Bool
+	lb.orders.Store.Watch(func(_ string, r store.Record, _ store.Origin) {
+		if strings.Contains(r.Value, "TakenBy") {
+			isTaken.Store(true)
+		}
+	})
 	giveCertificate(t, lb, host, tenant.Who{ID: 7})
 	lb.hosts.Leads = func() bool { return false }
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	running.Go(func() { lb.hosts.Run(t.Context()) })
 	lb.router.Table().Tenants().OwnHost([]byte(host), 0, time.Now().UnixNano())
-	harness.Eventually(t, "the certificate knows of bolt", func() bool { return strings.Contains(lb.certificates.Earlier().Give(host).Text, "TakenBy") })
+	harness.Eventually(t, "the certificate knows of bolt", isTaken.Load)
 	isRemoved.Store(true)
 	lb.orders.book.Delete(orders.Deletion{Tenant: "bolt", ID: 8})
 	lb.orders.EndDeleted()

@@ -3,7 +3,6 @@ package daemon
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -362,18 +361,6 @@ func TestCurrentCopyStays(t *testing.T) {
 	}
 	if r.save(true); cfg.IsSaved() {
 		t.Error("the next start would take the stop for a crash")
-	}
-}
-
-// TestDowngradeWithoutState: it must not report success for a folder that no load balancer has used.
-func TestDowngradeWithoutState(t *testing.T) {
-	t.Setenv("STATE_DIRECTORY", t.TempDir())
-	path := filepath.Join(t.TempDir(), "lb.conf")
-	if err := os.WriteFile(path, []byte("services: {s: {hosts: [a.test], members: ['127.0.0.1:1']}}"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Downgrade(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("got %v, want a missing folder", err)
 	}
 }
 

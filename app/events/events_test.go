@@ -1,7 +1,6 @@
 package events
 
 import (
-	"bytes"
 	"fmt"
 	"strconv"
 	"strings"
@@ -21,17 +20,17 @@ func TestLog(t *testing.T) {
 		log.Info().Int64("n", 1<<60+int64(i)).Str("domain", fmt.Sprint(i)).Msg("something changed")
 	}
 	log.Debug().Msg("a detail")
-	list, newest, _ := e.After(0, bytes.Clone)
+	list, newest, _ := e.After(0)
 	if newest != first+eventsMax+9 || len(list) != eventsMax || list[0].ID != first+10 || fmt.Sprint(list[0].Fields["n"]) != "1152921504606846986" || list[0].Message != "something changed" {
 		t.Fatalf("%d events up to %d, first %+v", len(list), newest, list[0])
 	}
-	if list, _, _ := e.After(newest-1, bytes.Clone); len(list) != 1 || list[0].ID != newest {
+	if list, _, _ := e.After(newest - 1); len(list) != 1 || list[0].ID != newest {
 		t.Fatalf("the newest: %+v", list)
 	}
-	if list, _, _ := e.After(newest+1000, bytes.Clone); len(list) != eventsMax {
+	if list, _, _ := e.After(newest + 1000); len(list) != eventsMax {
 		t.Fatalf("%d events for a reader of another process's", len(list))
 	}
-	_, _, more := e.After(newest, bytes.Clone)
+	_, _, more := e.After(newest)
 	log.Warn().Msg("another")
 	select {
 	case <-more:
@@ -45,7 +44,7 @@ func TestLog(t *testing.T) {
 	for range 3 {
 		log.Info().Msg("after the restart")
 	}
-	if list, _, _ := later.After(newest, bytes.Clone); len(list) != 3 || list[0].ID <= newest {
+	if list, _, _ := later.After(newest); len(list) != 3 || list[0].ID <= newest {
 		t.Fatalf("after a restart: %+v", list)
 	}
 }
@@ -61,7 +60,7 @@ func TestEventBurst(t *testing.T) {
 			log.Info().Str("domain", fmt.Sprintf("d%d", i%40)).Int("n", i).Msg("member is back")
 		}
 		synctest.Sleep(burstLength)
-		list, newest, _ := e.After(0, bytes.Clone)
+		list, newest, _ := e.After(0)
 		if want := 1 + 40*(burstMax+1); len(list) != want || list[0].Message != "jetway started" || newest != list[len(list)-1].ID {
 			t.Fatalf("%d events, want %d", len(list), want)
 		}
@@ -83,7 +82,7 @@ func TestLongEventStays(t *testing.T) {
 	e := NewLog(time.Now())
 	log := zerolog.New(e)
 	log.Info().Strs("address", make([]string, eventSizeMax)).Str("tenant", "acme").Msg("blocked")
-	if list, _, _ := e.After(0, bytes.Clone); len(list) != 1 || list[0].Message != "blocked" || len(list[0].Fields) != 1 {
+	if list, _, _ := e.After(0); len(list) != 1 || list[0].Message != "blocked" || len(list[0].Fields) != 1 {
 		t.Errorf("got %+v", list)
 	}
 }

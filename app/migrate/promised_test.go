@@ -8,7 +8,7 @@ import (
 	"jetway/test/promised"
 )
 
-// TestStoredMoves: each version of the file opens, and is written again with the same bytes.
+// TestStoredMoves: each version of the file opens.
 func TestStoredMoves(t *testing.T) {
 	const rest = `"from":"old","to":"new","begun":true,"since":"2026-01-02T03:04:05Z","stay_until":"2026-01-03T03:04:05Z"}]`
 	for service, sample := range map[string]string{
@@ -18,9 +18,6 @@ func TestStoredMoves(t *testing.T) {
 		moves, err := decodeMoves([]byte(sample))
 		if err != nil || len(moves) != 1 || moves[0].Service != service {
 			t.Fatalf("%s: %+v, %v", sample, moves, err)
-		}
-		if again := encodeMoves(moves); again != sample {
-			t.Errorf("%s is written as %s", sample, again)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func newIDWorld(t *testing.T, seed uint64, hasDatabase bool) *idWorld {
 	t.Cleanup(tidying.Wait)
 	w.World = storetest.New(t, seed, func(p *storetest.Process) {
 		e := &Env{Store: p.Store, Node: p.Node, Stored: stored.New(p.Store, new(tenant.PlanNumbers))}
-		e.DirectoryConfig, e.HasEarlierPeer = func() *directory.Config { return &directory.Config{Store: true} }, func() bool { return false }
+		e.DirectoryConfig = func() *directory.Config { return &directory.Config{Store: true} }
 		e.Add(idDigits())
 		e.Stored.OwnDigit, e.Stored.OwnerOfDigit, p.Value = e.OwnDigit, e.OwnerOfDigit, e.Stored
 		tidying.Go(func() {

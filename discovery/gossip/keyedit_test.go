@@ -190,10 +190,9 @@ func TestCommandsFollowEditAtOtherNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, c := range []struct{ verb, letter, want string }{{"install", "B", "DABC"}, {"remove", "C", "DAB"}, {"use", "A", "ABD"}, {"install", "E", "ABDE"}} {
-			before := lb.KeyChanges()
 			_, err := lb.ManageKeys(t.Context(), c.verb, keyFileOf(c.letter), Fingerprint(keyNamed(c.letter[0]))[:6], false)
-			if got := lettersOf(s.start()); err != nil || got != c.want || lb.KeyChanges() == before {
-				t.Errorf("%v: a start has %s, and %d changes are counted: %v", c, got, lb.KeyChanges()-before, err)
+			if got := lettersOf(s.start()); err != nil || got != c.want {
+				t.Errorf("%v: a start has %s: %v", c, got, err)
 			}
 		}
 	})

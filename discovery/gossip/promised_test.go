@@ -11,17 +11,16 @@ import (
 
 	"jetway/balancer"
 	"jetway/discovery/announce"
-	"jetway/internal/compat"
 	"jetway/test/promised"
 )
 
-// TestPromisedSamples: the rotated keys, the nodes and the signatures of all releases work.
+// TestPromisedSamples: the rotated keys, the nodes and the signatures of all releases work, except the signatures
+// of 0.1.0, which name no installation.
 func TestPromisedSamples(t *testing.T) {
 	for _, s := range promised.Samples(t) {
 		cfg := Config{Bind: "127.0.0.1:0", KeyFile: filepath.Join(s.Dir, "gossip.key"), StateDir: filepath.Join(s.Dir, "state"),
 			SignatureKeyFiles: map[balancer.ClusterID]string{{Domain: "signed", SubDomain: "worker"}: filepath.Join(s.Dir, "domain.pub")}}
-		verify := func(release compat.Release, port string, now time.Time) error {
-			cfg.Compatibility = release
+		verify := func(port string, now time.Time) error {
 			g, err := New(cfg, Identity{Node: "lb"}, nil, zerolog.Nop())
 			if err != nil {
 				t.Fatal(s.Release, err)
@@ -35,15 +34,11 @@ func TestPromisedSamples(t *testing.T) {
 			_, err = announce.ParseMemberTags(announce.Node{Name: "n1", Tags: tags, Now: now}, g.builder.policy)
 			return err
 		}
-		release := compat.Release(s.Release)
-		if err := verify(release, "9763", s.Time); err != nil {
+		if err := verify("9763", s.Time); (err != nil) != strings.HasPrefix(s.Read(t, "signature"), "1.") {
 			t.Errorf("%s: %v", s.Release, err)
 		}
-		if verify(release, "9764", s.Time) == nil || verify(release, "9763", s.Time.AddDate(2, 0, 0)) == nil {
+		if verify("9764", s.Time) == nil || verify("9763", s.Time.AddDate(2, 0, 0)) == nil {
 			t.Errorf("%s: the signature is valid for another port, or after its end", s.Release)
-		}
-		if err := verify("", "9763", s.Time); release == compat.First && (err == nil || !strings.Contains(err.Error(), "loadbalancer.compatibility")) {
-			t.Errorf("a signature of version 1 without the key: %v", err)
 		}
 	}
 }

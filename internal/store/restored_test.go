@@ -94,8 +94,4 @@ func TestOnlyARunLeavesTheFolderInUse(t *testing.T) {
 	s.original.markedAt = time.Time{}
 	s.markIfDue()
 	f("a stop", false)
-	s.NoticeRestore(folder)
-	s.markIfDue()
-	s.NoteGoingBack()
-	f("going back", false)
 }

@@ -76,7 +76,7 @@ func TestAccessLogFields(t *testing.T) {
 		if got, want := string(json.appendJSON(nil, o)), `{"time":"2023-11-14T22:13:20.007Z","client":"127.0.0.1","listener":"http","tls":true,"sni":"bench.test",`+
 			`"method":"POST","host":"bench.test","target":"/b100","proto":"HTTP/1.1","status":502,"bytes_in":83,"bytes_out":163,"request_id":"`+id+`",`+
 			`"tenant":"acme","tenant_id":42,"tenant_state":"known","service":"bench","domain":"bench","sub_domain":"worker","member":"`+member+`",`+
-			`"address":"127.0.0.2:39763","attempts":1,"reused":true,"session":"kept","sticky":"kept","reason":"member_disconnected","ended_by":"member","phase":"wait",`+
+			`"address":"127.0.0.2:39763","attempts":1,"reused":true,"session":"kept","reason":"member_disconnected","ended_by":"member","phase":"wait",`+
 			`"generation":3,"t_client":0.001000,"t_queue":2,"t_connect":0.000003,"t_response":0.001234,"t_total":0.001301}`+"\n"; got != want {
 			t.Fatalf("%swant\n%s", got, want)
 		}

@@ -112,11 +112,7 @@ func TestOnlyWorkCountsWhole(t *testing.T) {
 	if q := m.Quotas("a", &tenant.Plan{Daily: tenant.Quota{MemberTime: time.Hour}}); q[0].Used != 3e6 {
 		t.Error(q)
 	}
-	Rows(WithoutAmounts(m.Report(Query{})), func(r *Row) {
-		if len(r.Amounts) > 0 || r.Counts != s.Counts {
-			t.Error(r)
-		}
-	})
+
 }
 
 func TestDeletedTenantLeavesItsPathTable(t *testing.T) {

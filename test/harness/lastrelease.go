@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// firstBaseline is the commit of 0.3.0, which is the last release until one has a tag.
-const firstBaseline = "7e7b4e3c9197d6834fbe685c36268c42a1bba436"
+// firstBaseline is the commit of 0.4.0, which is the last release until one has a tag.
+const firstBaseline = "c2ac8ff9d4c276116eeb36b8dab3ae376043fa90"
 
 // lastReleaseScript builds the commit $1 as $2/last. The test of the release files compiles today's libraries with the same flags, so
 // they are in the cache. The commit gets its own versions of them in the long form ($3), or if it does not build with today's.

@@ -116,38 +116,6 @@ func TestLeaving(t *testing.T) {
 	b.expect(t, "bolt", "b")
 }
 
-// TestOldBackup: the files of an earlier release, copied over the folder, undo no later order.
-func TestOldBackup(t *testing.T) {
-	harness.Thorough(t)
-	f, a, b := startPair(t)
-	a.must(t, "maintenance on shop")
-	a.must(t, "drain shopb1")
-	a.KillAll()
-	a.must(t, "downgrade")
-	backup := map[string]string{}
-	for _, name := range []string{"orders.json", "moves.json", "maintenance.json", "overrides.json"} {
-		text, err := os.ReadFile(filepath.Join(a.state(), name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		backup[name] = string(text)
-	}
-	a.restart(t)
-	f.settle()
-	for _, line := range []string{"maintenance off shop", "undrain shopb1", "move bolt --to b --service app"} {
-		a.must(t, line)
-	}
-	a.KillAll()
-	for name, text := range backup {
-		a.WriteFile(t, filepath.Join("state", a.name, name), text)
-	}
-	a.restart(t)
-	f.settle()
-	if out := b.must(t, "orders"); strings.Contains(out, "shop") || !strings.Contains(out, "from a to b") {
-		t.Error(out)
-	}
-}
-
 // TestRenameDuringCutover: its owner ends it with the name that it began with.
 func TestRenameDuringCutover(t *testing.T) {
 	harness.Thorough(t)

@@ -6,9 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"jetway/test/harness"
@@ -89,57 +87,6 @@ func has(t *testing.T, text string, parts ...string) {
 	}
 }
 
-// TestOldAndNew: old names are always there, and old values only with the key.
-func TestOldAndNew(t *testing.T) {
-	harness.Thorough(t)
-	t.Parallel()
-	f := func(key, via, reason, phase, event string) {
-		s := newSite(t, key)
-		s.start()
-		has(t, s.ask("Cookie: a=b\r\n"), via)
-		has(t, s.ask("no header\r\n"), "("+reason+",")
-		has(t, s.run("drain w1 -o json"), `"share"`, `"slow_start_factor"`)
-		has(t, s.run("health -o json"), `"acting"`, `"leader"`)
-		has(t, s.run("explain GET http://a.test/ -o json"), `"question"`, `"request"`, `"why"`)
-		has(t, s.run("events -o json"), event)
-		has(t, s.get("/api/v1/events?names=current"), "change requested through the admin API")
-		has(t, s.get("/metrics"), `jetway_refused_total{reason="bad_field"} 1`, `jetway_requests_refused_total{reason="bad_header"} 1`, "jetway_sticky_entries 0")
-		s.Stop()
-		has(t, s.Log(), event)
-		has(t, s.file("access.log"), `"sticky":"new"`, `"session":"new"`, `"reason":"`+reason+`"`, `"phase":"`+phase+`"`)
-	}
-	f("", "!Via:", "bad_header", "headers", `"change requested through the admin API"`)
-	f("  compatibility: 0.1.0\n", "Via: 1.1 jetway", "bad_field", "head", `"admin action"`)
-}
-
-// TestEmbeddedDirectory: the database of the first release opens whole, and stays as it is.
-func TestEmbeddedDirectory(t *testing.T) {
-	harness.Thorough(t)
-	t.Parallel()
-	samples := Samples(t)
-	db := samples[slices.IndexFunc(samples, func(s Sample) bool { return s.Release == "0.1.0" })].Read(t, "state/tenants.db")
-	s := newSite(t, "tenants: {directory: {embedded: {}}}\n")
-	s.write("tenants.db", db)
-	s.Jetway = &harness.Jetway{Dir: t.TempDir()}
-	s.WriteFile(t, "loadbalancer.conf", s.config)
-	has(t, s.run("check"), "tenants.db.migrated.csv", "loadbalancer.compatibility")
-	has(t, s.run("tenants list"), "acme.com", "gold", "off.com", "!gone.com")
-	if s.file("tenants.db.migrated.csv") != "" {
-		t.Error("a command that only reads has migrated")
-	}
-	s.start()
-	has(t, s.file("tenants.db.migrated.csv"), "acme.com,1,true,gold\njet.com,42,true,\noff.com,43,false,\n#removed gone.com,44,")
-	has(t, s.run("tenants add new.com"), "45\n")
-	has(t, s.run("tenants add gone.com --id 44"), "44\n")
-	s.run("reload")
-	has(t, s.run("tenants show new.com"), "45")
-	if s.file("tenants.db") != db {
-		t.Error("the database has changed")
-	}
-	s.write("tenants.db.migrated.csv", strings.Replace(s.file("tenants.db.migrated.csv"), "its change ", "its change 1", 1))
-	has(t, s.run("check"), "has changed since it was migrated")
-}
-
 // TestStateFolder: drains and weights survive a crash, damaged files are kept, and newer ones stop the start.
 func TestStateFolder(t *testing.T) {
 	harness.Thorough(t)
@@ -191,19 +138,4 @@ func TestUnreadableState(t *testing.T) {
 			t.Error(err)
 		}
 	}
-}
-
-// TestMemberSignals: only with the flag, SIGUSR1 drains a member and SIGUSR2 ends this.
-func TestMemberSignals(t *testing.T) {
-	t.Parallel()
-	f := func(flag string, lines ...string) {
-		m := harness.StartTool(t, harness.Binary(t), strings.Fields("member --domain d --http 1 --bind 127.0.0.1:0 --drain-wait 0s "+flag)...)
-		for i, line := range lines {
-			harness.Eventually(t, line, func() bool { return strings.Contains(m.Log(), line) })
-			m.Signal([]syscall.Signal{syscall.SIGUSR1, syscall.SIGUSR2, 0}[i])
-		}
-	}
-	f("--compatibility 32fab92", "member announced", "member says that it drains", "member announces itself")
-	f("--compatibility 0.1.0", "member announced", "member says that it drains", "member announces itself")
-	f("", "member announced", "signals with --compatibility 32fab92")
 }

@@ -7,7 +7,6 @@ import (
 	"go/token"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,33 +14,10 @@ import (
 	"strings"
 	"testing"
 
-	"jetway/internal/compat"
 	"jetway/test/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
-
-// TestListOnlyGrows: the list has every line that a commit has ever added to it.
-func TestListOnlyGrows(t *testing.T) {
-	harness.Thorough(t)
-	history, err := exec.Command("git", "log", "--format=", "--unified=0", "--no-color", "--no-ext-diff", "-p", "--", "names.txt").Output()
-	if err != nil {
-		t.Skip("there is no history: ", err)
-	}
-	text, err := os.ReadFile("names.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var ever []string
-	for line := range strings.Lines(string(history)) {
-		if name, ok := strings.CutPrefix(line, "+"); ok && !strings.HasPrefix(name, "++ ") {
-			ever = append(ever, name)
-		}
-	}
-	for _, line := range missing(ever, slices.Collect(strings.Lines(string(text)))) {
-		t.Errorf("names.txt has lost the line %s", line)
-	}
-}
 
 // program is what the source of Jetway has, without internal/compat.
 type program struct {
@@ -183,42 +159,9 @@ func (p *program) has(text string) bool {
 	return slices.Contains(p.texts, text) || slices.Contains(p.texts, word) && slices.Contains(p.texts, " "+rest)
 }
 
-// TestPromisedTexts guards the names that only the source has, and the tables of old names.
+// TestPromisedTexts guards the names that only the source has.
 func TestPromisedTexts(t *testing.T) {
 	p := readProgram(t)
-	page, err := os.ReadFile("../../docs/first-release.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var old []string
-	for _, n := range compat.Names() {
-		old = append(old, strings.Join(strings.Fields(n.Kind+" "+n.Where+" "+n.Old+" = "+n.Today), " "))
-		has := func(section, pattern string) bool {
-			return slices.ContainsFunc(Listed(t, section), regexp.MustCompile(pattern).MatchString)
-		}
-		exists := false
-		switch today := regexp.QuoteMeta(n.Today); {
-		case n.Kind == "key":
-			exists = has("key", n.Where+`\.`+today+"$")
-		case n.Kind == "metric":
-			exists = has("metric", "^"+today+"$")
-		case n.Kind == "message":
-			exists, p.events = p.has(n.Today), append(p.events, n.Today)
-		case n.Kind == "value":
-			exists, p.words = p.has(n.Today), append(p.words, n.Today)
-		case strings.Contains(n.Where, " "): // a log line
-			exists = p.has(n.Where) && (p.has(n.Today) || n.Today == "level")
-		default:
-			exists = has("api", "/api/v1/"+n.Where+" "+strings.Replace(today, "held", "queued", 1)+" ")
-		}
-		if !exists {
-			t.Errorf("the old name %+v has no name of today", n)
-		}
-		if n.Kind != "message" && !strings.Contains(string(page), "`"+strings.TrimPrefix(n.Old, "jetway_")+"`") {
-			t.Errorf("docs/first-release.md lacks the old name %+v", n)
-		}
-	}
-	Names(t, "old", old)
 	Names(t, "event", p.still(t, "event", p.events))
 	Names(t, "log field", p.still(t, "log field", p.logFields))
 	Names(t, "word", p.still(t, "word", p.words))

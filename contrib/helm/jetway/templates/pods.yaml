@@ -164,7 +164,7 @@ spec:
         # A new pod waits only for the state of pods that have standby.
         jetway.dev/standby: {{ not (empty .Values.config.standby) | quote }}
         # Pods are replaced if this changes: Jetway cannot change these keys while it runs.
-        jetway.dev/restart: {{ list .Values.config.standby (dig "membership" "gossip" "" .Values.config) .Values.serviceMonitor.enabled (pick .Values.config.loadbalancer "installation" "state_dir" "admin" "limits" "name" "compatibility" "event_loops" "splice") | toJson | sha256sum }}
+        jetway.dev/restart: {{ list .Values.config.standby (dig "membership" "gossip" "" .Values.config) .Values.serviceMonitor.enabled (pick .Values.config.loadbalancer "installation" "state_dir" "admin" "limits" "name" "event_loops" "splice") | toJson | sha256sum }}
         {{- with (include "jetway.config" . | fromYaml).ingress }}
         jetway.dev/restart-ingress: {{ toJson . | sha256sum }}
         {{- end }}
