@@ -27,7 +27,7 @@ func (b *build) modules() []*module {
 	list = append(list, b.run("darwin/amd64", "go", "list", "-deps", "-f", format, ".")...)
 	list = append(list, b.run("", "go", "-C", "release", "list", "-f", format, "golang.org/x/crypto/x509roots/fallback/bundle")...)
 	notice := b.read("NOTICE")
-	isLicense := regexp.MustCompile(`(?i)^(licen[sc]e|notice|copying|copyright|patents)(\.(txt|md))?$`)
+	isLicense := regexp.MustCompile(`(?i)^(licen[sc]e|notice|copying|copyright|patents)(-[\w-]+)?(\.(txt|md))?$`)
 	all := map[string]*module{}
 	for line := range strings.Lines(string(list)) {
 		var path, version, root, dir string

@@ -60,7 +60,7 @@ part_build() {
   step "the quick form of the tests within 90 s" quick_form
   step "demo --check, $repeat times" demo_often
   step "two builds of a release are equal" release_twice
-  step "all names are in the list; the reader of SQLite files beside SQLite" env JETWAY_LONG=1 go test -count=1 -run 'Promised|SameAsSQLite' ./...
+  step "all names are in the list" env JETWAY_LONG=1 go test -count=1 -run Promised ./...
 }
 
 part_races() {

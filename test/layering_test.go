@@ -58,6 +58,8 @@ func homes() map[string][]string {
 		"github.com/quic-go":              {"proxy/http3"},
 		"k8s.io":                          {"internal/kubernetes"},
 		"github.com/aws":                  {"internal/aws"},
+		"github.com/jackc":                {"tenant/directory", "internal/sqlconn", "app/database"},
+		"modernc.org":                     {"tenant/directory", "internal/sqlconn"},
 		"database/sql":                    {"tenant/directory", "internal/sqlconn", "app/database"},
 	}
 }

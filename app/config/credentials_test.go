@@ -121,35 +121,6 @@ func TestWarningsOfLogins(t *testing.T) {
 	f(elastic+"min_app_instances: 1", "")
 }
 
-// TestVerifyCAWithoutAuthority: psql refuses it, and lib/pq takes the authorities of the system.
-func TestVerifyCAWithoutAuthority(t *testing.T) {
-	harness.Thorough(t)
-	home := t.TempDir()
-	t.Setenv("HOME", home)
-	f := func(settings string, want bool) {
-		t.Helper()
-		for _, section := range []string{`store: "DSN"`, `tenants: {directory: {sql: {driver: postgres, dsn: "DSN"}}}`} {
-			c, err := loadWith(t, `loadbalancer: {listeners: [{address: ":80"}]}
-services: {a: {hosts: [a.test], members: ["10.0.0.1:80"]}}
-`+strings.Replace(section, "DSN", settings, 1))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if strings.Contains(fmt.Sprint(c.Warnings), "sslrootcert") != want {
-				t.Errorf("%s with %s: %v", section, settings, c.Warnings)
-			}
-		}
-	}
-	f("host=db sslmode=verify-ca", true)
-	f("host=/run,db sslmode=verify-ca", true)
-	f("host=/run sslmode=verify-ca", false)
-	f("host=db sslmode=verify-ca sslrootcert=/ca.pem", false)
-	f("host=db sslmode=verify-full", false)
-	os.Mkdir(home+"/.postgresql", 0o700)
-	os.WriteFile(home+"/.postgresql/root.crt", nil, 0o600)
-	f("host=db sslmode=verify-ca", false)
-}
-
 func TestTenantHeadersDiffer(t *testing.T) {
 	for headers, warns := range map[string]bool{"id: X-Tenant-Name": true, "proof: x-tenant-id": true, "name: X-Tenant-Proof": true, `id: "", proof: ""`: false, "id: X-Org": false} {
 		_, said := loadWithTenants(t, "directory: {file: t.csv}, headers: {"+headers+"}", "", "t.csv", "name,id\nacme,1\n")

@@ -85,11 +85,22 @@ func (d *decoder) checkSQL(s *directory.SQL) {
 	if d.at(&s.Driver) == nil {
 		return
 	}
-	if s.Driver == directory.SQLite {
-		d.checkSQLite(s)
-	} else if err := s.Check(); err != nil {
+	isFile := s.Driver == directory.SQLite && s.DSN != ""
+	if isFile && !strings.HasPrefix(s.DSN, "file:") && !filepath.IsAbs(s.DSN) {
+		s.DSN = filepath.Join(d.dir, s.DSN)
+	}
+	if err := s.Check(); err != nil {
 		e := problem.Of(err)
 		d.problem(cmp.Or(dsn, query, d.at(&s.Driver)), e.What, e.Want)
+	} else if isFile && d.lookupEnv != nil {
+		d.trySQLite(dsn, s)
+	}
+}
+
+// trySQLite only warns, because the file can come later.
+func (d *decoder) trySQLite(at *yaml.Node, s *directory.SQL) {
+	if err := s.TrySQLite(); err != nil {
+		d.warn(at, "tenants get 503 while the SQLite file cannot be used: "+err.Error(), "a database for the query")
 	}
 }
 
@@ -102,8 +113,6 @@ func (d *decoder) warnOfDirectorySecrets(c *Config) {
 	}
 	if s := dir.SQL; s != nil && s.Driver == directory.SQLite && s.DSNFile != "" {
 		d.trySQLite(d.at(&written.SQL.DSNFile), s)
-	} else if s != nil && s.Driver == directory.Postgres {
-		d.warnOfPostgres(cmp.Or(d.at(&written.SQL.DSN), d.at(&written.SQL.DSNFile)), s.DSN)
 	}
 	if h := dir.HTTP; h != nil && strings.ContainsFunc(h.Token, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }) {
 		at, token := d.at(&written.HTTP.Token), "the token"

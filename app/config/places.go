@@ -97,8 +97,8 @@ func (d *decoder) checkPlaces(c *Config) {
 		case slices.Contains([]string{"name", "id", "active", "plan", "hosts"}, strings.ToLower(*name)), name == &columns.State && strings.EqualFold(*name, columns.Domain),
 			name == &columns.Settings && (strings.EqualFold(*name, columns.Domain) || strings.EqualFold(*name, columns.State)):
 			d.problem(d.at(name), "the column "+quote(*name)+" already has a meaning", "a column of its own")
-		case sql != nil && (sql.Query == "" || sql.Driver == "sqlite"):
-			d.problem(d.at(name), "the default query has no column "+quote(*name), "a query that returns it, with the driver postgres or mysql")
+		case sql != nil && sql.Query == "":
+			d.problem(d.at(name), "the default query has no column "+quote(*name), "a query that returns it")
 		}
 	}
 	d.checkTerms(c)

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"fmt"
 
-	"gopkg.in/yaml.v3"
-
 	"jetway/app/certificate"
 	"jetway/app/database"
 	"jetway/internal/problem"
@@ -35,13 +33,6 @@ func (d *decoder) checkStore(c *Config) {
 		if err := sqlconn.CheckPostgres(text); err != nil {
 			d.problem(cmp.Or(dsn, file), problem.Of(err).What, problem.Of(err).Want)
 		}
-		d.warnOfPostgres(cmp.Or(dsn, file), text)
-	}
-}
-
-func (d *decoder) warnOfPostgres(at *yaml.Node, dsn string) {
-	if err := sqlconn.PostgresWarning(dsn); err != nil {
-		d.warn(at, problem.Of(err).What, problem.Of(err).Want)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lib/pq"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"jetway/internal/loop"
 	"jetway/internal/sqlconn"
@@ -24,9 +24,9 @@ import (
 
 // Config is the section store of loadbalancer.conf.
 type Config struct {
-	// a connection string as for psql, such as `postgres://jetway@db/jetway`; Jetway never shows it. Give PgBouncer transaction mode: in session
-	// mode, its PAUSE waits for Jetway, and with a full pool a stop can end with exit code 1. Unlike psql, Jetway needs the server's name in the `subjectAltName` of its certificate,
-	// a password without characters that Unicode normalizes, such as `²`, and no variable `PGGSSENCMODE` or `PGCHANNELBINDING`. `jetway check` misses a missing `sslrootcert`
+	// a connection string as for psql, such as `postgres://jetway@db/jetway`, see
+	// [connections](tenants.md#connections); Jetway never shows it. Give PgBouncer transaction mode: in session mode,
+	// its PAUSE waits for Jetway, and with a full pool a stop can end with exit code 1
 	DSN string `key:"dsn" is:"secret"`
 	// a file with the connection string, instead of dsn
 	DSNFile string `key:"dsn_file,optional" is:"file" check:"any"`
@@ -202,8 +202,8 @@ func (db *DB) migrate(ctx context.Context, from int) (err error) {
 }
 
 func hasCode(err error, code string) bool {
-	e, ok := errors.AsType[*pq.Error](err)
-	return ok && string(e.Code) == code
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && e.Code == code
 }
 
 // again repeats a statement that has met another one. That happens if the server has another default isolation.

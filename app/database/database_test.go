@@ -95,7 +95,7 @@ func TestPostgres(t *testing.T) {
 	t.Run("tables that the user may not see are not made again", func(t *testing.T) {
 		expect(t, open(t, pg, "hidden", ""), "", "")
 		pg.Query(t, "CREATE ROLE outsider")
-		db := open(t, pg, "hidden", "&role=outsider")
+		db := open(t, pg, "hidden", "&options=-c%20role%3Doutsider")
 		if err := db.Check(t.Context()); !strings.Contains(fmt.Sprint(err), `USAGE on the schema "hidden"`) {
 			t.Errorf("the error is %v", err)
 		}
@@ -161,13 +161,13 @@ func TestPostgres(t *testing.T) {
 	})
 	t.Run("the server can hide the names of its databases", func(t *testing.T) {
 		pg.Query(t, "CREATE ROLE guest; CREATE SCHEMA hosted AUTHORIZATION guest; REVOKE SELECT ON pg_database FROM PUBLIC")
-		expect(t, open(t, pg, "hosted", "&role=guest"), "", "")
+		expect(t, open(t, pg, "hosted", "&options=-c%20role%3Dguest"), "", "")
 	})
 	t.Run("a reader misses nothing of many writers", func(t *testing.T) {
 		const writers, each = 4, 3 * store.RowsMax / 4
 		var work sync.WaitGroup
 		for w := range writers {
-			db := open(t, pg, "many", "&default_transaction_isolation=serializable&synchronous_commit=off")
+			db := open(t, pg, "many", "&options=-c%20default_transaction_isolation%3Dserializable%20-c%20synchronous_commit%3Doff")
 			work.Go(func() {
 				_, at := readAll(t, db, "", store.Position{}) // all make the tables at once
 				for n := 0; n < each; {
@@ -292,7 +292,7 @@ func TestPostgres(t *testing.T) {
 		}
 	})
 	t.Run("a bill meets a lock in its first call, which has a time limit", func(t *testing.T) {
-		db := open(t, pg, "locks", "&lock_timeout=1")
+		db := open(t, pg, "locks", "&options=-c%20lock_timeout%3D1")
 		expect(t, open(t, pg, "locks", ""), "", "")
 		for _, table := range []string{"jetway_usage", "jetway_usage_files"} {
 			tx, err := open(t, pg, "locks", "").orders.BeginTx(t.Context(), nil)

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lib/pq"
-
 	"jetway/internal/store"
 )
 
@@ -112,10 +110,10 @@ func (db *DB) Takes(kind string) bool {
 // Write implements store.Database.
 func (db *DB) Write(ctx context.Context, site string, known store.Position, rows []store.Row) error {
 	db.headReadAt = time.Time{}
-	var kinds, reaches pq.StringArray
-	var keys, records pq.ByteaArray
-	var first pq.BoolArray
-	var expires pq.Int64Array
+	var kinds, reaches []string
+	var keys, records [][]byte
+	var first []bool
+	var expires []int64
 	for _, r := range rows {
 		key, reach := keyOf(r.Key), allSites
 		if r.IsOneSite {
@@ -144,7 +142,7 @@ func (db *DB) Write(ctx context.Context, site string, known store.Position, rows
 
 // Hold implements store.Database. The caller releases a part that it has got.
 func (db *DB) Hold(ctx context.Context, holder uint64, keys []string) (bool, error) {
-	var list pq.ByteaArray
+	var list [][]byte
 	for _, key := range keys {
 		list = append(list, keyOf(key))
 	}

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/lib/pq"
+	"github.com/jackc/pgx/v5"
 
 	"jetway/internal/sqlconn"
 )
@@ -31,12 +31,18 @@ func (db *DB) checkSchemas(ctx context.Context) error {
 // changes with the user, and behind PgBouncer with the connection.
 func (db *DB) checkOtherSchemas(ctx context.Context) error {
 	var schemas []string
-	err := db.orders.QueryRowContext(ctx, `SELECT array_agg(n.nspname::text ORDER BY n.nspname) FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-		WHERE c.relname = 'jetway_schema' AND NOT pg_table_is_visible(c.oid) AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
-		AND (SELECT source FROM pg_settings WHERE name = 'search_path') <> 'client'`).Scan(pq.Array(&schemas))
+	err := each(ctx, db.orders, func(rows *sql.Rows) error {
+		schemas = append(schemas, "")
+		return rows.Scan(&schemas[len(schemas)-1])
+	}, `SELECT n.nspname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+		WHERE c.relname = 'jetway_schema' AND NOT pg_table_is_visible(c.oid)
+		AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
+		AND (SELECT source FROM pg_settings WHERE name = 'search_path') <> 'client' ORDER BY 1`)
 	for i := 0; err == nil && i < len(schemas); i++ {
 		var isOwn bool // tables of another version can lack the column
-		err = db.orders.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM `+pq.QuoteIdentifier(schemas[i])+`.jetway_schema s WHERE to_jsonb(s)->>'installation' = $1)`, db.opts.Installation).Scan(&isOwn)
+		table := pgx.Identifier{schemas[i], "jetway_schema"}.Sanitize()
+		query := `SELECT EXISTS (SELECT FROM ` + table + ` s WHERE to_jsonb(s)->>'installation' = $1)`
+		err = db.orders.QueryRowContext(ctx, query, db.opts.Installation).Scan(&isOwn)
 		if isOwn {
 			return fmt.Errorf("the tables of this installation are in the schema %q, which is not in the search_path of this user; add it, or begin anew with another loadbalancer.installation", schemas[i])
 		}

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/lib/pq"
-
 	"jetway/app/usage"
 )
 
@@ -92,7 +90,7 @@ func argumentsOf(s *usage.Selection) []any {
 	if to.IsZero() {
 		to = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 	}
-	return []any{s.Site, pq.StringArray(s.Folders), append(pq.StringArray{}, s.NotFolders...), s.Stem, time.Unix(max(s.From.Unix(), 0), 0), to}
+	return []any{s.Site, s.Folders, append([]string{}, s.NotFolders...), s.Stem, time.Unix(max(s.From.Unix(), 0), 0), to}
 }
 
 // lacksRowsSQL is about the file f. Only the primary key has this order. With "=", statistics from the time of the first
@@ -122,7 +120,7 @@ func (db *DB) Rows(ctx context.Context, s usage.Selection, add func(*usage.Row))
 	which, args := selectionSQL, argumentsOf(&s)
 	if s.Tenant != nil {
 		which += ` AND (tenant = $7 OR $8::bigint > 0 AND (tenant_id IN (0, $8) OR tenant = ANY ($9::text[])))`
-		args = append(args, *s.Tenant, s.TenantID, append(pq.StringArray{}, s.Names...))
+		args = append(args, *s.Tenant, s.TenantID, append([]string{}, s.Names...))
 	}
 	return each(ctx, db.usage, func(rows *sql.Rows) error {
 		var r usage.Row

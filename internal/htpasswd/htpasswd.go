@@ -4,8 +4,6 @@ package htpasswd
 
 import (
 	"crypto/sha1"
-	"crypto/sha256"
-	"crypto/sha512"
 	"crypto/subtle"
 	"encoding/base64"
 	"fmt"
@@ -17,6 +15,11 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/GehirnInc/crypt"
+	"github.com/GehirnInc/crypt/apr1_crypt"
+	"github.com/GehirnInc/crypt/md5_crypt"
+	"github.com/GehirnInc/crypt/sha256_crypt"
+	"github.com/GehirnInc/crypt/sha512_crypt"
 	"golang.org/x/crypto/bcrypt"
 
 	"jetway/internal/problem"
@@ -172,7 +175,7 @@ type line struct {
 }
 
 func parse(content string) iter.Seq[line] {
-	form := regexp.MustCompile(`^(?:\$(1|apr1|5|6)\$(?:rounds=(\d{4,7})\$)?([^$]{0,16})\$([./\w]{22,86})|\{SHA\}[+/\w]{27}=|\$2[aby]\$\d\d\$[./\w]{53})$`)
+	form := regexp.MustCompile(`^(?:\$(1|apr1|5|6)\$(?:rounds=(\d{4,7})\$)?[^$]{0,16}\$([./\w]{22,86})|\{SHA\}[+/\w]{27}=|\$2[aby]\$\d\d\$[./\w]{53})$`)
 	return func(yield func(line) bool) {
 		for i, s := range strings.Split(content, "\n") {
 			l := line{number: i + 1, text: strings.TrimLeft(strings.TrimRightFunc(s, unicode.IsSpace), " \t")}
@@ -195,17 +198,14 @@ func newCheck(parts []string) check {
 	if parts == nil {
 		return nil
 	}
-	hash, kind, salt, want := parts[0], parts[1], []byte(parts[3]), parts[4]
-	rounds := 5000
-	if parts[2] != "" {
-		rounds, _ = strconv.Atoi(parts[2])
-	}
-	var sum func(password []byte) string
+	hash, kind, sum := parts[0], parts[1], parts[3]
+	rounds, _ := strconv.Atoi(parts[2])
+	var c crypt.Crypter
 	switch {
 	case hash[0] == '{':
-		want, sum = hash[len("{SHA}"):], func(p []byte) string {
+		return func(p []byte) bool {
 			s := sha1.Sum(p)
-			return base64.StdEncoding.EncodeToString(s[:])
+			return isSame("{SHA}"+base64.StdEncoding.EncodeToString(s[:]), hash)
 		}
 	case kind == "":
 		if cost, err := bcrypt.Cost([]byte(hash)); err != nil || cost > bcryptCostMax {
@@ -214,17 +214,24 @@ func newCheck(parts []string) check {
 		return func(p []byte) bool { return bcrypt.CompareHashAndPassword([]byte(hash), p) == nil }
 	case rounds > roundsMax:
 		return nil
-	case kind == "5" && len(want) == 43:
-		sum = func(p []byte) string { return shaCrypt(sha256.New, p, salt, rounds) }
-	case kind == "6" && len(want) == 86:
-		sum = func(p []byte) string { return shaCrypt(sha512.New, p, salt, rounds) }
-	case (kind == "1" || kind == "apr1") && len(want) == 22:
-		sum = func(p []byte) string { return md5Crypt("$"+kind+"$", p, salt) }
+	case kind == "5" && len(sum) == 43:
+		c = sha256_crypt.New()
+	case kind == "6" && len(sum) == 86:
+		c = sha512_crypt.New()
+	case kind == "1" && len(sum) == 22:
+		c = md5_crypt.New()
+	case kind == "apr1" && len(sum) == 22:
+		c = apr1_crypt.New()
 	default:
 		return nil
 	}
-	return func(p []byte) bool { return subtle.ConstantTimeCompare([]byte(sum(p)), []byte(want)) == 1 }
+	return func(p []byte) bool { // c.Verify misreads a short salt after rounds=
+		again, err := c.Generate(p, []byte(strings.TrimSuffix(hash, "$"+sum)))
+		return err == nil && isSame(again, hash)
+	}
 }
+
+func isSame(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
 
 // DropLookAlikes removes the users whom members would take for another one. Usable has done so within a file.
 func (u *Users) DropLookAlikes() {

@@ -88,17 +88,10 @@ func checkNetwork(t *testing.T, server *harness.Database, open func(string, Opti
 		old := harness.StartRelay(t, harness.Loopback(server.Port))
 		db := mustOpen(t, open, fmt.Sprintf(dsn, old.Addr+","+harness.Loopback(server.Port)), Options{Connections: 8})
 		fill(t, db, 8)
-		tx, cancel := context.WithCancel(t.Context())
-		open, err := db.BeginTx(tx, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
 		old.Set(harness.Silent)
-		time.AfterFunc(20*time.Millisecond, cancel)
-		if err := open.Commit(); err == nil {
-			t.Error("a silent server has committed")
+		if _, err := ask(db, 20*time.Millisecond, echo, "a"); err == nil {
+			t.Error("a silent server has responded")
 		}
-		harness.Eventually(t, "the transaction has ended", func() bool { return db.Stats().InUse == 0 })
 		if got, err := ask(db, time.Minute, echo, "a"); got != "a" { // on a silent connection, it would wait the minute
 			t.Errorf("%q, %v", got, err)
 		}
@@ -169,14 +162,14 @@ func TestPostgres(t *testing.T) {
 		"postgres://lb:s3cret@" + closed + "/jetway":                                            closed + ": wrong address",
 		"postgres://lb:s3cret@" + at + "/jetway":                                                "wrong user or password",
 		"postgres://other:s3cret@" + at + "/jetway":                                             "does not let this user in",
-		"postgres://jetway:s3cret@" + at + "/other":                                             `wrong name of the database: database "other"`,
-		"postgres://lb:s3cret%20+%2F@?@" + at + "/jetway":                                       "lacks a right: permission denied for table t",
+		"postgres://jetway:s3cret@" + at + "/other":                                             `wrong name of the database: FATAL: database "other"`,
+		"postgres://lb:s3cret%20+%2F%40?@" + at + "/jetway":                                     "lacks a right: ERROR: permission denied for table t",
 		"postgres://jetway@" + closed + "?target_session_attrs=prefer-standby":                  "wrong address",
 		"postgres://jetway@" + at + "/jetway?target_session_attrs=prefer-standby":               "<nil>",
 		"postgres://jetway@" + closed + "," + at + "/jetway?keepalives_idle=30":                 "<nil>",
 		"postgres://jetway@" + at + "/jetway?channel_binding=prefer&gssencmode=disable":         "<nil>",
 		"postgres://jetway@" + at + "/jetway?search_path=other":                                 `"t" does not exist`,
-		"postgres://jetway@" + at + "/jetway?options=-c+search_path%3Dother":                    `"t" does not exist`,
+		"postgres://jetway@" + at + "/jetway?options=-c%20search_path%3Dother":                  `"t" does not exist`,
 		fmt.Sprintf("host=%s port=%d user=jetway client_encoding=auto", pg.Dir, pg.Port):        "<nil>",
 		fmt.Sprintf("postgres://jetway@%s:%d", strings.ReplaceAll(pg.Dir, "/", "%2F"), pg.Port): "<nil>",
 	})
@@ -221,6 +214,30 @@ func TestPostgres(t *testing.T) {
 		if old, next := pg.Query(t, "SELECT count(*) FROM t"), standby.Query(t, "SELECT count(*) FROM t"); old != "1" || next != "2" {
 			t.Errorf("%s and %s rows", old, next)
 		}
+	})
+}
+
+// TestChannelBinding: the login is bound to the certificate of the server, so it fails without TLS.
+func TestChannelBinding(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	pg := harness.StartPostgres(t)
+	_, cert, key := harness.Certificate(t, "localhost")
+	for name, content := range map[string]string{"server.crt": cert, "server.key": key,
+		"pg_hba.conf": "host all lb all scram-sha-256\nhost all jetway all trust\nlocal all all trust\n"} {
+		// Only the server's own user can make a file that it accepts as a key.
+		write := fmt.Sprintf("COPY (SELECT unnest(string_to_array($$%s$$, E'\\n'))) TO PROGRAM 'umask 077; cat > %s'", content, name)
+		pg.Query(t, write)
+	}
+	pg.Query(t, "CREATE USER lb PASSWORD 's3cret²'")
+	pg.Query(t, "ALTER SYSTEM SET ssl = on")
+	pg.Query(t, "SELECT pg_reload_conf()")
+	harness.Eventually(t, "TLS is on", func() bool { return pg.Query(t, "SHOW ssl") == "on" })
+	dsn := fmt.Sprintf("host=127.0.0.1 port=%d dbname=jetway password=s3cret² channel_binding=require", pg.Port)
+	checkErrors(t, Postgres, "SELECT 1", map[string]string{
+		dsn + " user=lb":                 "<nil>",
+		dsn + " user=lb sslmode=disable": "channel binding",
+		dsn + " user=jetway":             "channel binding",
 	})
 }
 

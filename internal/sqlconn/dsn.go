@@ -2,126 +2,134 @@ package sqlconn
 
 import (
 	"cmp"
+	"crypto/tls"
+	"errors"
 	"maps"
-	"net/url"
+	"net"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"jetway/internal/problem"
 )
 
-// This file reads the two forms of a connection string of PostgreSQL. Its errors quote nothing, because a mistake can put
-// a part of the password anywhere.
+// pgx parses the connection strings of PostgreSQL. This file takes the settings of psql that pgx would send to the
+// server. Its errors quote no value, because a mistake can put a part of the password anywhere.
 
-// settings has the values of a connection string that are not empty.
-type settings map[string]string
+const dsnWanted = `a DSN as for psql, such as "postgres://user:password@db:5432/name", with %40 for @ and %2F for /`
 
-func unreadable(cause string) error {
-	return problem.New("cannot read the DSN: "+cause, `a PostgreSQL DSN, such as "postgres://user:password@db:5432/name"`)
+// settings are those of a connection string.
+type settings struct {
+	*pgx.ConnConfig
+	hostaddr       string
+	isRandom       bool
+	keepAlive      net.KeepAliveConfig
+	tlsMin, tlsMax uint16
 }
 
-func parseDSN(dsn string) (s settings, err error) {
-	if scheme, rest, _ := strings.Cut(strings.TrimSpace(dsn), "://"); scheme == "postgres" || scheme == "postgresql" {
-		s, err = parseURL(rest)
-	} else if regexp.MustCompile(`^\s*[\w+:-]+://`).MatchString(dsn) {
-		err = unreadable("it begins with neither postgres:// nor postgresql://")
-	} else {
-		s, err = parsePairs(dsn)
-	}
+// restOfPsql are the settings of psql that pgx does not know. Most also have a variable, such as PGHOSTADDR.
+const restOfPsql = `fallback_application_name gssdelegation gssencmode gsslib hostaddr keepalives keepalives_count
+	keepalives_idle keepalives_interval load_balance_hosts oauth_client_id oauth_client_secret oauth_issuer oauth_scope
+	replication requirepeer requiressl scram_client_key scram_server_key ssl ssl_max_protocol_version
+	ssl_min_protocol_version sslcompression sslcrl sslcrldir sslkeylogfile tcp_user_timeout`
+
+func parseDSN(dsn string) (*settings, error) {
+	cfg, err := pgx.ParseConfig(strings.TrimSpace(dsn))
 	if err != nil {
-		return nil, err
+		return nil, withoutValues(err)
 	}
-	if err := s.checkDialect(); err != nil {
-		return nil, err
-	}
-	maps.DeleteFunc(s, func(_, value string) bool { return value == "" })
-	for key, value := range s {
-		if !regexp.MustCompile(`^[\w.]+$`).MatchString(key) || strings.Contains(value, "\x00") {
-			return nil, unreadable("a setting has a character that is not allowed")
+	s, params := &settings{ConnConfig: cfg, keepAlive: defaultKeepAlive()}, cfg.RuntimeParams
+	for _, key := range strings.Fields(restOfPsql) {
+		value := cmp.Or(params[key], os.Getenv("PG"+strings.ToUpper(strings.ReplaceAll(key, "_", ""))))
+		if delete(params, key); value != "" && !s.take(key, value) {
+			return nil, problem.New("Jetway cannot do what "+key+" in the DSN or the environment demands",
+				"another value, or a DSN without it")
 		}
 	}
-	if s["port"] != "" {
-		ports := strings.Split(s["port"], ",")
-		for i, port := range ports {
-			ports[i] = cmp.Or(strings.TrimSpace(port), "5432")
-			if n, err := strconv.ParseUint(ports[i], 10, 16); err != nil || n == 0 {
-				return nil, unreadable("a port is no number from 1 to 65535, or the password has a character that needs %")
-			}
+	known := []string{"application_name", "client_encoding", "options", "search_path", "timezone"}
+	for key := range params {
+		if !slices.Contains(known, key) {
+			return nil, problem.New("the DSN has a key that psql does not know",
+				dsnWanted+`; give settings of the server other than search_path as options='-c NAME=VALUE'`)
 		}
-		s["port"] = strings.Join(ports, ",")
 	}
+	if s.hasMislaidPassword() {
+		return nil, problem.New("cannot read the DSN: one value contains other settings", dsnWanted)
+	}
+	maps.DeleteFunc(params, func(_, value string) bool { return value == "" })
+	params["application_name"] = cmp.Or(params["application_name"], "jetway")
+	params["client_encoding"], params["datestyle"] = "UTF8", "ISO, MDY" // pgx reads no others
 	return s, nil
 }
 
-// parsePairs reads "host=db password='a b'".
-func parsePairs(dsn string) (settings, error) {
-	s := settings{}
-	pair := regexp.MustCompile(`(?s)^([^\s=]+)\s*=\s*(?:'((?:[^'\\]|\\.)*)'|((?:[^\s'\\]|\\.)(?:[^\s\\]|\\.)*)|$)`)
-	for dsn = strings.TrimSpace(dsn); dsn != ""; dsn = strings.TrimSpace(dsn) {
-		m := pair.FindStringSubmatch(dsn)
-		if m == nil {
-			return nil, unreadable("a word is not followed by = and a value, or a quote is not closed")
-		}
-		s[m[1]], dsn = regexp.MustCompile(`(?s)\\(.)`).ReplaceAllString(m[2]+m[3], "$1"), dsn[len(m[0]):]
+// take uses a setting of restOfPsql, and reports whether it can.
+func (s *settings) take(key, value string) bool {
+	n, notNumber := strconv.Atoi(value)
+	version := map[string]uint16{"tlsv1": tls.VersionTLS10, "tlsv1.1": tls.VersionTLS11, "tlsv1.2": tls.VersionTLS12,
+		"tlsv1.3": tls.VersionTLS13}[strings.ToLower(value)]
+	switch key {
+	case "hostaddr":
+		s.hostaddr = value
+		return true
+	case "load_balance_hosts":
+		s.isRandom = value == "random"
+		return s.isRandom || value == "disable"
+	case "ssl_min_protocol_version":
+		s.tlsMin = version
+		return version != 0
+	case "ssl_max_protocol_version":
+		s.tlsMax = version
+		return version != 0
+	case "fallback_application_name":
+		s.RuntimeParams["application_name"] = cmp.Or(s.RuntimeParams["application_name"], value)
+		return true
+	case "gssencmode":
+		return value == "disable" || value == "prefer"
+	case "gssdelegation", "gsslib", "sslcompression", "tcp_user_timeout": // each call has its own deadline
+		return true
+	case "keepalives":
+		s.keepAlive.Enable = n != 0
+	case "keepalives_idle":
+		s.keepAlive.Idle = cmp.Or(time.Duration(n)*time.Second, s.keepAlive.Idle)
+	case "keepalives_interval":
+		s.keepAlive.Interval = cmp.Or(time.Duration(n)*time.Second, s.keepAlive.Interval)
+	case "keepalives_count":
+		s.keepAlive.Count = cmp.Or(n, s.keepAlive.Count)
+	default:
+		return false
 	}
-	return s, nil
+	return notNumber == nil
 }
 
-// parseURL reads "user:password@a:5432,b:5432/name?sslmode=require". net/url knows neither lists nor folders as hosts.
-func parseURL(rest string) (settings, error) {
-	end := strings.IndexByte(rest+"/", '/')
-	if query := regexp.MustCompile(`\?[\w.]+=|\?[^@]*$`).FindStringIndex(rest[:end]); query != nil {
-		end = query[0]
-	}
-	servers, login := rest[:end], ""
-	path, query, _ := strings.Cut(strings.TrimPrefix(rest[end:], "/"), "?")
-	if before, after, ok := strings.CutLast(servers, "@"); ok {
-		login, servers = before, after
-	}
-	if _, after, hasAt := strings.Cut(path, "@"); hasAt && (login == "" || strings.ContainsAny(after, ":/")) {
-		return nil, unreadable("write / in a password as %2F, and @ in the name of a database as %40")
-	}
-	var names, ports []string
-	for server := range strings.SplitSeq(servers, ",") {
-		m := regexp.MustCompile(`^(?:\[([^\]]+)\]|([^:\[\]]*))(?::(.*))?$`).FindStringSubmatch(server)
-		if m == nil {
-			return nil, unreadable("an IPv6 address is not within [ and ]")
-		}
-		names, ports = append(names, m[1]+m[2]), append(ports, m[3])
-	}
-	s := settings{"host": strings.Join(names, ","), "dbname": path}
-	if strings.Join(ports, "") != "" {
-		s["port"] = strings.Join(ports, ",")
-	}
-	s["user"], s["password"], _ = strings.Cut(login, ":")
-	for pair := range strings.SplitSeq(query, "&") {
-		key, value, ok := strings.Cut(pair, "=")
-		if pair == "" {
-			continue
-		} else if !ok {
-			return nil, unreadable("a parameter has no =")
-		}
-		if key != "password" && key != "user" && !strings.HasPrefix(key, "ssl") { // as programs write a space
-			value = strings.ReplaceAll(value, "+", " ")
-		}
-		s[key] = value
-	}
-	for key, value := range s {
-		var err error
-		if s[key], err = url.PathUnescape(value); err != nil {
-			return nil, unreadable("write % as %25")
+// hasMislaidPassword reports whether a value that errors show has swallowed other settings, as in the DSN of another
+// program, or after a password with @ or /.
+func (s *settings) hasMislaidPassword() bool {
+	names := slices.AppendSeq([]string{s.User, s.Database}, maps.Values(s.RuntimeParams))
+	for _, a := range s.attempts() {
+		if names = append(names, a.Host); !strings.HasPrefix(a.Host, "/") && strings.ContainsAny(a.Host, ";=&@") {
+			return true
 		}
 	}
-	return s, nil
+	hasLogin := regexp.MustCompile(`(?i)(password|pwd)\s*=|;[\w ]+=|@.*[:/]`)
+	return slices.ContainsFunc(names, hasLogin.MatchString)
 }
 
-// String returns the settings as pairs, with the password.
-func (s settings) String() string {
-	var pairs []string
-	for _, key := range slices.Sorted(maps.Keys(s)) {
-		pairs = append(pairs, key+"='"+strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(s[key])+"'")
+// withoutValues returns an error of pgx without the DSN and its parts.
+func withoutValues(err error) error {
+	wrong, ok := errors.AsType[*pgconn.ParseConfigError](err)
+	if !ok {
+		return problem.New("cannot read the DSN", dsnWanted)
 	}
-	return strings.Join(pairs, " ")
+	wrong.ConnString = ""
+	_, cause, _ := strings.Cut(wrong.Error(), ": ")
+	if !strings.HasPrefix(cause, "failed to configure TLS") { // that has only names of files
+		cause = strings.TrimSpace(cause[:strings.IndexAny(cause+":", ":(")])
+	}
+	return problem.New("cannot use the DSN: "+cause, dsnWanted)
 }

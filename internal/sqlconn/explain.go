@@ -1,7 +1,6 @@
 package sqlconn
 
 import (
-	"database/sql/driver"
 	"errors"
 	"net"
 	"slices"
@@ -9,13 +8,14 @@ import (
 	"syscall"
 
 	"github.com/go-sql-driver/mysql"
-	"github.com/lib/pq"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 )
 
 // ErrNoConnection is in the error of a call for which no host has taken a connection.
 var ErrNoConnection = errors.New("no connection to the database")
 
-var errOtherProtocol = errors.New("wrong port or driver: the server speaks another protocol")
+const otherProtocol = "wrong port or driver: the server speaks another protocol"
 
 // explained is an error in other words.
 type explained struct {
@@ -33,7 +33,7 @@ func Explain(err error) error {
 		return err
 	}
 	if cause := causeOf(err); cause != "" {
-		return &explained{cause + ": " + strings.Replace(err.Error(), "pq: ", "", 1), err}
+		return &explained{cause + ": " + err.Error(), err}
 	}
 	return err
 }
@@ -44,7 +44,7 @@ func causeOf(err error) string {
 		database = "wrong name of the database"
 		right    = "the user lacks a right"
 	)
-	if e, ok := errors.AsType[*pq.Error](err); ok {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		switch has := func(s string) bool { return strings.Contains(e.Message, s) }; { // PgBouncer has one code for all
 		case e.Code == "28P01", has("authentication failed"), has("no such user"):
 			return login
@@ -70,11 +70,14 @@ func causeOf(err error) string {
 			return right
 		}
 	}
+	_, isHuge := errors.AsType[*pgproto3.ExceededMaxBodyLenErr](err)
 	switch e, isDNS := errors.AsType[*net.DNSError](err); {
 	case isDNS && e.IsNotFound:
 		return "wrong name of the host"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "wrong address, or the server is down"
+	case isHuge || errors.Is(err, mysql.ErrMalformPkt):
+		return otherProtocol
 	case isReadOnly(err):
 		return "the server only reads, as a standby does"
 	}
@@ -82,25 +85,16 @@ func causeOf(err error) string {
 }
 
 func isReadOnly(err error) bool {
-	if e, ok := errors.AsType[*pq.Error](err); ok {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return e.Code == "25006"
 	}
 	e, ok := errors.AsType[*mysql.MySQLError](err)
 	return ok && (e.Number == 1290 || e.Number == 1792 || e.Number == 1836)
 }
 
-// isClosed reports whether the server has ended the connection. lib/pq notices this only by the word FATAL, which a server
-// translates.
-func isClosed(err error) bool {
-	if e, ok := errors.AsType[*pq.Error](err); ok {
-		return slices.Contains([]string{"57P01", "57P02", "57P05"}, string(e.Code))
-	}
-	return errors.Is(err, driver.ErrBadConn) || errors.Is(err, mysql.ErrInvalidConn)
-}
-
 // isOfServer reports whether an error is a response.
 func isOfServer(err error) bool {
-	_, ofPostgres := errors.AsType[*pq.Error](err)
+	_, ofPostgres := errors.AsType[*pgconn.PgError](err)
 	_, ofMySQL := errors.AsType[*mysql.MySQLError](err)
 	return ofPostgres || ofMySQL
 }
@@ -119,7 +113,7 @@ func lastsForSession(err error) bool {
 
 // isFull reports whether the server has refused a login because it, or the user, has too many connections.
 func isFull(err error) bool {
-	if e, ok := errors.AsType[*pq.Error](err); ok {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return e.Code == "53300" || e.Code == "08P01" && strings.HasPrefix(e.Message, "no more connections allowed") // the second is from PgBouncer
 	}
 	e, ok := errors.AsType[*mysql.MySQLError](err)

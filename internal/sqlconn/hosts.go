@@ -12,8 +12,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/go-sql-driver/mysql"
 )
 
 const (
@@ -25,15 +23,11 @@ const (
 
 // hosts are the servers of one DSN.
 type hosts struct {
-	driver    driver.Driver
-	all       []*host
-	isRandom  bool
-	timeout   time.Duration // for each; 0: loginTimeout
-	keepAlive net.KeepAliveConfig
-	warning   error // about a setting that works, but not as meant
-	lookUp    func(ctx context.Context, name string) ([]string, error)
-	// isGreeting reports whether a server of this kind can begin with these bytes.
-	isGreeting func(first []byte) bool
+	driver   driver.Driver
+	all      []*host
+	isRandom bool
+	timeout  time.Duration // for each; 0: loginTimeout
+	lookUp   func(ctx context.Context, name string) ([]string, error)
 }
 
 // host is one way to get a connection.
@@ -41,7 +35,7 @@ type host struct {
 	address    string
 	name       string // to resolve; empty: it is a socket of this machine
 	isFallback bool   // it is tried after all others
-	login      func(ctx context.Context, d *dialer) (driver.Conn, error)
+	login      func(ctx context.Context, ip string) (driver.Conn, error)
 	failedAt   atomic.Int64           // in Unix nanoseconds; 0: it works
 	detour     atomic.Pointer[string] // the address that has worked after others of name have failed; it comes first until avoid
 }
@@ -146,85 +140,28 @@ func (h *hosts) connectTo(ctx context.Context, one *host, ip string) (*conn, err
 	began, timeout := time.Now(), cmp.Or(h.timeout, loginTimeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	d := &dialer{ip: ip, keepAlive: h.keepAlive, isGreeting: h.isGreeting, login: ctx}
-	inner, err := one.tryLogin(ctx, d)
-	if err == nil && len(h.all) > 1 && inner.(driverConn).Ping(context.Background()) != nil { // d ends it in time
+	inner, err := one.tryLogin(ctx, ip)
+	if err == nil && len(h.all) > 1 && inner.(driverConn).Ping(ctx) != nil {
 		inner.Close()
 		err = errors.New("it takes logins but no statements, like a PgBouncer without its server")
 	}
-	isInTime := d.endLogin()
 	switch {
-	case err == nil && isInTime:
-		return &conn{inner: inner.(driverConn), socket: d.socket, host: one, madeAt: time.Now(), loginTime: time.Since(began)}, nil
 	case err == nil:
-		inner.Close()
-	}
-	d.closeSocket()
-	if d.socket != nil && d.socket.isForeign || errors.Is(err, mysql.ErrMalformPkt) {
-		return nil, errOtherProtocol
-	} else if time.Since(began) >= timeout {
+		return &conn{driverConn: inner.(driverConn), host: one, madeAt: time.Now(), loginTime: time.Since(began)}, nil
+	case time.Since(began) >= timeout:
 		return nil, fmt.Errorf("no response within %v", timeout)
 	}
-	return nil, cmp.Or(err, ctx.Err())
+	return nil, err
 }
 
 // tryLogin survives a panic of the driver, because no caller waits in this goroutine.
-func (h *host) tryLogin(ctx context.Context, d *dialer) (_ driver.Conn, err error) {
+func (h *host) tryLogin(ctx context.Context, ip string) (_ driver.Conn, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: %v", errOtherProtocol, p)
+			err = fmt.Errorf("%s: %v", otherProtocol, p)
 		}
 	}()
-	return h.login(ctx, d)
+	return h.login(ctx, ip)
 }
 
-// dialer opens the sockets of one connection.
-type dialer struct {
-	ip         string // in place of the host's name; empty: it has none
-	keepAlive  net.KeepAliveConfig
-	isGreeting func(first []byte) bool
-	login      context.Context // closes the socket if it ends before endLogin
-	socket     *socket
-	unwatch    func() bool
-	isDone     atomic.Bool // further sockets are for requests to cancel a query
-}
-
-// DialContext implements pq.DialerContext.
-func (d *dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	if _, port, err := net.SplitHostPort(address); d.ip != "" && err == nil {
-		address = net.JoinHostPort(d.ip, port)
-	}
-	plain := net.Dialer{KeepAlive: -1, KeepAliveConfig: d.keepAlive}
-	raw, err := plain.DialContext(ctx, network, address)
-	if err != nil || d.isDone.Load() {
-		return raw, err
-	}
-	d.closeSocket() // of an attempt with another sslmode
-	d.socket = &socket{Conn: raw, isGreeting: d.isGreeting}
-	d.unwatch = context.AfterFunc(d.login, func() { raw.Close() })
-	return d.socket, nil
-}
-
-// Dial implements pq.Dialer.
-func (d *dialer) Dial(network, address string) (net.Conn, error) {
-	return d.DialTimeout(network, address, loginTimeout)
-}
-
-// DialTimeout implements pq.Dialer.
-func (d *dialer) DialTimeout(network, address string, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	return d.DialContext(ctx, network, address)
-}
-
-// endLogin reports whether there is an open socket.
-func (d *dialer) endLogin() bool {
-	d.isDone.Store(true)
-	return d.socket != nil && d.unwatch()
-}
-
-func (d *dialer) closeSocket() {
-	if d.socket != nil {
-		d.socket.Close()
-	}
-}
+func dialer(k net.KeepAliveConfig) *net.Dialer { return &net.Dialer{KeepAlive: -1, KeepAliveConfig: k} }

@@ -34,7 +34,7 @@ func mysqlHosts(dsn string, readTLS func() (*tls.Config, error), giveUpAfter tim
 			each = append(each, m[1]+strings.TrimSpace(address)+m[3])
 		}
 	}
-	h := &hosts{driver: &mysql.MySQLDriver{}, keepAlive: defaultKeepAlive(), lookUp: net.DefaultResolver.LookupHost, isGreeting: isGreetingOfMySQL}
+	h := &hosts{driver: &mysql.MySQLDriver{}, lookUp: net.DefaultResolver.LookupHost}
 	for _, dsn := range each {
 		cfg := parseMySQL(dsn)
 		if cfg == nil {
@@ -51,13 +51,14 @@ func mysqlHosts(dsn string, readTLS func() (*tls.Config, error), giveUpAfter tim
 		if cfg.Net == "tcp" {
 			name, _, _ = net.SplitHostPort(cfg.Addr)
 		}
-		h.all = append(h.all, &host{address: cfg.Addr, name: name, login: func(ctx context.Context, d *dialer) (driver.Conn, error) {
-			c, err := loginToMySQL(ctx, cfg.Clone(), d, readTLS)
+		login := func(ctx context.Context, ip string) (driver.Conn, error) {
+			c, err := loginToMySQL(ctx, cfg.Clone(), ip, readTLS)
 			if err != nil {
 				return nil, err
 			}
 			return c, prepareSession(ctx, c.(driverConn), timeLimits(cfg, giveUpAfter))
-		}})
+		}
+		h.all = append(h.all, &host{address: cfg.Addr, name: name, login: login})
 	}
 	return h, nil
 }
@@ -72,13 +73,14 @@ func parseMySQL(dsn string) *mysql.Config {
 	return cfg
 }
 
-// isGreetingOfMySQL expects the first packet with version 10 of the protocol, or with an error.
-func isGreetingOfMySQL(b []byte) bool {
-	return len(b) < 5 || b[3] == 0 && b[4] == 10 || b[4] == 0xff
-}
-
-func loginToMySQL(ctx context.Context, cfg *mysql.Config, d *dialer, readTLS func() (*tls.Config, error)) (_ driver.Conn, err error) {
-	cfg.DialFunc = d.DialContext
+func loginToMySQL(ctx context.Context, cfg *mysql.Config, ip string,
+	readTLS func() (*tls.Config, error)) (_ driver.Conn, err error) {
+	cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if _, port, _ := net.SplitHostPort(address); ip != "" {
+			address = net.JoinHostPort(ip, port)
+		}
+		return dialer(defaultKeepAlive()).DialContext(ctx, network, address)
+	}
 	if readTLS != nil {
 		if cfg.TLS, err = readTLS(); err != nil {
 			return nil, err

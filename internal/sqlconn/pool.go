@@ -87,7 +87,7 @@ func (p *pool) Connect(ctx context.Context) (driver.Conn, error) {
 			return nil, err
 		}
 		switch {
-		case c.inner.ResetSession(ctx) != nil:
+		case c.ResetSession(ctx) != nil:
 			p.discard(c, false)
 		case p.CheckAfter > 0 && time.Since(c.offeredAt) >= p.CheckAfter && !c.responds(ctx):
 			c.isSpoiled.Store(true)

@@ -50,12 +50,9 @@ func TestOtherProtocol(t *testing.T) {
 	const other, ofMySQL, ofPostgres = "another protocol", "u@tcp(%s)/d", "postgres://u@%s/d"
 	f(openMySQL, ofMySQL, "\x05\x00\x00\x00\x0b\x08\x05\x1a\x00", other) // MySQL's port 33060
 	f(openMySQL, ofMySQL, "\x03\x00\x00\x00\x0a8\x00", other)            // it ends too early
-	f(openMySQL, ofMySQL, "SSH-2.0-server\r\n", other)
 	f(openMySQL, ofMySQL, "\x07\x00\x00\x00\xff\x10\x04full", "full")
 	f(Postgres, ofPostgres, "HTTP/1.1 400 Bad Request\r\n\r\n", other)
 	f(Postgres, ofPostgres+"?sslmode=disable", "SSH-2.0-server\r\n", other)
-	f(Postgres, ofPostgres+"?sslmode=disable", "R\x00\x00\x00\x04", other)
-	f(Postgres, ofPostgres, "Ecannot fork\x00", "cannot fork")
 }
 
 // servePostgres lets anyone in. refuse returns the severity and the code of the error for a statement, or nothing.
@@ -131,11 +128,10 @@ func TestNameWithSeveralAddresses(t *testing.T) {
 			time.Sleep(2 * loginTimeout)
 			return []string{"192.0.2.1", "192.0.2.2"}, nil
 		}}
-		one := &host{name: "db", login: func(ctx context.Context, d *dialer) (driver.Conn, error) {
-			if tried = append(tried, d.ip); d.ip == "192.0.2.1" {
+		one := &host{name: "db", login: func(ctx context.Context, ip string) (driver.Conn, error) {
+			if tried = append(tried, ip); ip == "192.0.2.1" {
 				<-ctx.Done()
 			}
-			d.socket, d.unwatch = &socket{Conn: new(net.TCPConn)}, func() bool { return true }
 			return struct{ driverConn }{}, ctx.Err()
 		}}
 		for i := range 3 {
@@ -249,12 +245,11 @@ func TestGoesBackToFirstHost(t *testing.T) {
 			var isDown atomic.Bool
 			h := &hosts{}
 			for _, address := range []string{"fallback", "first", "second"} {
-				h.all = append(h.all, &host{address: address, isFallback: address == "fallback", login: func(ctx context.Context, d *dialer) (driver.Conn, error) {
+				h.all = append(h.all, &host{address: address, isFallback: address == "fallback", login: func(ctx context.Context, ip string) (driver.Conn, error) {
 					if address == "first" && isDown.Load() {
 						<-ctx.Done()
 						return nil, io.EOF
 					}
-					d.socket, d.unwatch = &socket{Conn: new(net.TCPConn)}, func() bool { return true }
 					return idleConn{}, nil
 				}})
 			}

@@ -41,9 +41,7 @@ func (c *Config) AliasSources(s Source) (keys, issuerIDs tenant.AliasSource) {
 func (c *Config) CheckAliases() error {
 	if s := c.SQL; s != nil {
 		for _, query := range []string{s.KeysQuery, s.IssuerIDQuery} {
-			if _, err := s.withPlaceholder(query); query != "" && s.Driver == SQLite {
-				return problem.New("driver sqlite cannot run keys_query or issuer_id_query", "keys_file, or another database")
-			} else if query != "" && err != nil {
+			if _, err := s.withPlaceholder(query); query != "" && err != nil {
 				return err
 			}
 		}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
-	"github.com/lib/pq"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"jetway/tenant"
 )
@@ -45,10 +45,10 @@ func TestWrongValue(t *testing.T) {
 		}
 	}
 	long := strings.Repeat("x", 200)
-	f(&pq.Error{Code: "22P02", Message: `invalid input syntax for type uuid: "common"`}, "common", true)
-	f(&pq.Error{Code: "22P02", Message: "syntaxe en entrée invalide pour le type uuid : « common »"}, "common", true)
-	f(&pq.Error{Code: "22P02", Message: `invalid input syntax for type uuid: "in a row"`}, "uuid", false)
-	f(&pq.Error{Code: "42P01", Message: `relation "tenants" does not exist`}, "tenants", false)
+	f(&pgconn.PgError{Code: "22P02", Message: `invalid input syntax for type uuid: "common"`}, "common", true)
+	f(&pgconn.PgError{Code: "22P02", Message: "syntaxe en entrée invalide pour le type uuid : « common »"}, "common", true)
+	f(&pgconn.PgError{Code: "22P02", Message: `invalid input syntax for type uuid: "in a row"`}, "uuid", false)
+	f(&pgconn.PgError{Code: "42P01", Message: `relation "tenants" does not exist`}, "tenants", false)
 	f(&mysql.MySQLError{Number: 1411, Message: "Incorrect string value: '" + long[:128] + "' for function uuid_to_bin"}, long, true)
 	f(nil, "common", false)
 }

@@ -53,12 +53,11 @@ const (
 
 // SQL is a database with a table of tenants.
 type SQL struct {
-	// use mysql also for MariaDB; sqlite reads a file, and only with the default query. Give all its writers one `journal_mode`: if one with `MEMORY`
-	// or `OFF` writes within a second after another, Jetway can read its open transaction. Jetway must be able to read the files `-journal`, `-wal` and `-shm` too, and see their locks, so mount the whole folder on the same machine. It reads the whole table and log after each change, and again after a checkpoint: with many tenants, keep a connection open and the log below about 50 MB. An open transaction without WAL mode gives 503, and so does a `DEFAULT` of an added column other than a text or a decimal whole number, unless it is misread as 0. It compares names as texts, and knows no collation but `NOCASE`
+	// use mysql also for MariaDB; for sqlite, the dsn is the name of the file, see [connections](tenants.md#connections)
 	Driver Driver `key:"driver,required" words:"postgres,mysql,sqlite"`
 	// address of the database in the format of its driver; if it comes from an environment variable, such as
 	// `${TENANTS_DSN}`, Jetway never shows it. Of several hosts, an earlier one is used again about a minute after its return; Jetway does not leave one that lags or denies a query,
-	// and uses the server's default isolation level. With PostgreSQL, the limits of `store.dsn` hold
+	// and uses the server's default isolation level
 	DSN string `key:"dsn" is:"secret"`
 	// a file with the DSN, instead of dsn
 	DSNFile string `key:"dsn_file,optional" is:"file" check:"any"` // read by package config
@@ -115,8 +114,6 @@ type Source interface {
 // down.
 func Open(cfg Config) (Source, error) {
 	switch {
-	case cfg.SQL != nil && cfg.SQL.Driver == SQLite:
-		return openSQLite(*cfg.SQL)
 	case cfg.SQL != nil:
 		s, err := openSQL(*cfg.SQL, cfg.Cache.Timeout)
 		if err == nil {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
-	"github.com/lib/pq"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"jetway/tenant"
 )
@@ -48,8 +48,11 @@ func (d *sqlSource) issuerIDSource(cfg *SQL) tenant.AliasSource {
 		return nil
 	}
 	exact := strings.ReplaceAll(query, "?", "(CONVERT(? USING utf8mb4) COLLATE utf8mb4_bin)")
-	if cfg.Driver == Postgres {
+	switch cfg.Driver {
+	case Postgres:
 		exact = strings.ReplaceAll(query, "$1", `($1::text COLLATE "C")`)
+	case SQLite:
+		exact = strings.ReplaceAll(query, "?", "(? COLLATE BINARY)")
 	}
 	return func(ctx context.Context, id string) (string, error) {
 		name, err := d.queryName(ctx, query, id)
@@ -84,8 +87,8 @@ func (d *sqlSource) issuerIDSource(cfg *SQL) tenant.AliasSource {
 
 // refusesCollation reports whether a query cannot compare exactly: it names a collation itself, or its column is no text.
 func refusesCollation(err error) bool {
-	if e, ok := errors.AsType[*pq.Error](err); ok {
-		return e.Code.Class() == "42"
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return classOf(e) == "42"
 	}
 	e, ok := errors.AsType[*mysql.MySQLError](err)
 	return ok && slices.Contains([]uint16{1253, 1267, 1270, 1271}, e.Number)

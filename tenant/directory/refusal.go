@@ -8,7 +8,9 @@ import (
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
-	"github.com/lib/pq"
+	"github.com/jackc/pgx/v5/pgconn"
+	"modernc.org/sqlite"
+	sqlitecodes "modernc.org/sqlite/lib"
 
 	"jetway/internal/sqlconn"
 	"jetway/tenant"
@@ -39,18 +41,24 @@ func isOfStatement(err error) bool {
 	if errors.Is(err, sqlconn.ErrNoConnection) {
 		return false
 	}
-	if e, ok := errors.AsType[*pq.Error](err); ok {
-		return !slices.Contains([]string{"08", "28", "3D", "42", "53", "57", "58"}, string(e.Code.Class()))
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return !slices.Contains([]string{"08", "28", "3D", "42", "53", "57", "58"}, classOf(e))
+	}
+	if e, ok := errors.AsType[*sqlite.Error](err); ok { // a missing table has the same code
+		return e.Code() == sqlitecodes.SQLITE_ERROR
 	}
 	e, ok := errors.AsType[*mysql.MySQLError](err)
 	return ok && !slices.Contains([]uint16{1040, 1044, 1045, 1049, 1053, 1054, 1064, 1129, 1130, 1142, 1146, 1203, 1226, 1927}, e.Number)
 }
 
+// classOf returns the first two characters of the code of an error, which name its kind.
+func classOf(e *pgconn.PgError) string { return e.Code[:min(len(e.Code), 2)] }
+
 // isWrongValue reports whether a database has refused a value that its column cannot have, such as "common" for a UUID.
 // Any client can put such a value into a token. The message must quote it: other errors are of the query or the data.
 func isWrongValue(err error, value string) bool {
 	message := ""
-	if e, ok := errors.AsType[*pq.Error](err); ok && e.Code.Class() == "22" { // data exception
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok && classOf(e) == "22" { // data exception
 		message = e.Message
 	} else if e, ok := errors.AsType[*mysql.MySQLError](err); ok && slices.Contains([]uint16{1292, 1366, 1411, 1525}, e.Number) {
 		message = e.Message

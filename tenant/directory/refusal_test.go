@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lib/pq"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"jetway/tenant"
 )
@@ -51,7 +51,7 @@ func TestOddValuesStopNoLookup(t *testing.T) {
 }
 
 func TestErrorOfAValue(t *testing.T) {
-	for _, e := range []*pq.Error{{Code: "22023"}, {Code: "P0001"}, {Code: "57P01"}, {Code: "42P01"}} {
+	for _, e := range []*pgconn.PgError{{Code: "22023"}, {Code: "P0001"}, {Code: "57P01"}, {Code: "42P01"}} {
 		if got := errors.Is(forValue(e, "common"), tenant.ErrRefusedName); got != (e.Code == "22023" || e.Code == "P0001") {
 			t.Errorf("%s: %v", e.Code, got)
 		}

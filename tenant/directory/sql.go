@@ -99,10 +99,14 @@ func (c *SQL) open(timeout time.Duration) (*sql.DB, error) {
 	switch {
 	case c.Driver == Postgres && hasTLSFiles:
 		return nil, problem.New("ca_file, cert_file and key_file are for mysql", "sslrootcert, sslcert and sslkey in the DSN")
+	case c.Driver == SQLite && hasTLSFiles:
+		return nil, problem.New("ca_file, cert_file and key_file are for mysql", "a section without them")
+	case c.Driver == SQLite:
+		return sqlconn.SQLite(sqlitePath(c.DSN), o), nil
 	case c.Driver == Postgres:
 		return sqlconn.Postgres(c.DSN, o)
 	case c.Driver != MySQL:
-		return nil, fmt.Errorf("cannot use driver %q; expected %s or %s", c.Driver, Postgres, MySQL)
+		return nil, fmt.Errorf("cannot use driver %q; expected %s, %s or %s", c.Driver, Postgres, MySQL, SQLite)
 	case (c.CertFile == "") != (c.KeyFile == ""):
 		return nil, problem.New("only one of cert_file and key_file is given", "both, or none")
 	case hasTLSFiles:

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"jetway/internal/problem"
 	"jetway/tenant"
 )
 
@@ -52,11 +51,21 @@ func TestSQLite(t *testing.T) {
 	run("sqlite3", db, "INSERT INTO UM_TENANT VALUES (7, 'd.com', 1)")
 	f("d.com", 7, false, nil)
 
-	own := SQL{Driver: SQLite, DSN: db, Query: "select t.UM_ID, UM_ACTIVE, 'gold' from UM_TENANT t where lower(t.UM_DOMAIN_NAME) = ? and UM_ID < 3 limit 1;"}
-	_, command, _ := strings.Cut(problem.Of(own.CheckSQLite()).Want, "made by: ")
-	run("sh", "-c", command)
-	if text, _ := os.ReadFile(filepath.Join(dir, "tenants.csv")); strings.ReplaceAll(string(text), "\r", "") != "a.com,1,1,gold\nb.com,2,0,gold\n" {
-		t.Errorf("%s makes %q", command, text)
+	run("sqlite3", db, `PRAGMA journal_mode = WAL;
+		CREATE TABLE own (name TEXT, id, plan, org TEXT COLLATE NOCASE, number INTEGER);
+		INSERT INTO own VALUES ('acme', 9, 'gold', 'org_Ab', 14)`)
+	cfg := Config{SQL: &SQL{Driver: SQLite, DSN: db, Query: "SELECT id, 1, plan FROM own WHERE number = ?",
+		IssuerIDQuery: "SELECT name FROM own WHERE org = ?"}}
+	if s, err = Open(cfg); err != nil {
+		t.Fatal(err)
+	}
+	f("14", 9, false, nil)
+	f("014", 0, false, tenant.ErrNotFound)
+	byIssuerID := s.(*sqlSource).issuerIDSource(cfg.SQL)
+	for id, want := range map[string]string{"org_Ab": "acme", "org_ab": ""} {
+		if name, err := byIssuerID(t.Context(), id); name != want {
+			t.Errorf("%s: %q, %v", id, name, err)
+		}
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/lib/pq"
+	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"jetway/test/harness"
 )
@@ -58,7 +58,7 @@ func (c *cells) usePostgres() {
 	c.dbs = map[string]*sql.DB{}
 	for _, domain := range []string{"a", "b"} {
 		port := harness.StartPostgres(c.t).Port
-		db, err := sql.Open("postgres", fmt.Sprintf("host=127.0.0.1 port=%d user=jetway dbname=jetway sslmode=disable search_path=acme", port))
+		db, err := sql.Open("pgx", fmt.Sprintf("host=127.0.0.1 port=%d user=jetway dbname=jetway sslmode=disable search_path=acme", port))
 		if err == nil {
 			_, err = db.Exec("CREATE SCHEMA acme; CREATE TABLE rows (n bigint)")
 		}
