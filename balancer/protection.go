@@ -66,11 +66,11 @@ func (s *SplitRule) canTake(h *Host, domain string) bool {
 
 // canLeave reports whether the split can leave a tenant in its domain, see splitTakes.
 func (s *SplitRule) canLeave(h *Host, domain string) bool {
-	return s.listsShared(h) || s.Split.has(domain)
+	return s.listsShared(h) || s.Split.Has(domain)
 }
 
 func (s *SplitRule) listsShared(h *Host) bool {
-	return h.anyTenant != nil && s.Split.has(h.anyTenant.Config.Key.Domain)
+	return h.anyTenant != nil && s.Split.Has(h.anyTenant.Config.Key.Domain)
 }
 
 // clustersOfSplit returns the clusters to which a split can send the requests for a host.

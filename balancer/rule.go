@@ -12,6 +12,8 @@ import (
 type Rule struct {
 	Added *AddedRule // nil: it is one of the configuration
 	ID    string     // from its conditions, so it is the same after a reload and on peers
+	// the ID of the rule from which it has inherited its split; empty: it has not
+	SplitID string
 	// the domain of this service that gets the request, for all tenants
 	Domain string `key:"domain,optional" is:"name" missing:"that of the tenant"`
 	// `DOMAIN: weight`; divides the requests between these domains, see [splits](routing.md#splits). A request that waits while its domain is removed can still reach one of its members. Sessions that a weight of 0 has moved can return when it rises again. `check --against` does not count the tenants that a changed split moves. A move or release judges by the tenant's place without the split: it keeps no sessions in another domain of that, and can report tenants that the split does not let go. A cutover is refused beside any rule without the split, even one for another plan, and can blame a rule for the doubt that a move has caused

@@ -42,7 +42,8 @@ func (s Split) choose(key uint64) int {
 	return best
 }
 
-func (s Split) has(domain string) bool {
+// Has reports whether the split lists a domain, with any weight.
+func (s Split) Has(domain string) bool {
 	return slices.ContainsFunc(s, func(p Portion) bool { return p.Domain == domain })
 }
 
@@ -63,14 +64,14 @@ func (d *RoutingDecision) splitTakes(rule *Rule, c *Cluster) bool {
 	if rule == nil || rule.Split == nil {
 		return false
 	}
-	if c != nil && d.Place.By == ByCutover && rule.Split.has(c.Config.Key.Domain) {
+	if c != nil && d.Place.By == ByCutover && rule.Split.Has(c.Config.Key.Domain) {
 		return false // its data is only there
 	}
 	shared, moves := d.Host.anyTenant, d.move != nil
 	if moves && d.move == d.Place.move { // a release, which has it in From only to look for a session
 		c, moves = d.Place.Cluster, false
 	}
-	return c == nil || shared == nil || c == shared && !moves || !rule.Split.has(shared.Config.Key.Domain)
+	return c == nil || shared == nil || c == shared && !moves || !rule.Split.Has(shared.Config.Key.Domain)
 }
 
 // routeSplit completes the decision for a request whose rule has a split.

@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -44,7 +45,7 @@ func (t *Table) HasLeft(u *Upstream, r *Request, d *RoutingDecision) bool {
 		return !slices.Contains(c.Upstreams, u)
 	}
 	place, split := t.destinations(r, d)
-	return t.servesOnlyOthers(u, func(domain string) bool { return domain == place || split.has(domain) })
+	return t.servesOnlyOthers(u, func(domain string) bool { return domain == place || split.Has(domain) })
 }
 
 // destinations returns the domain in which the tenant of a request is now. If a rule has chosen the domain, it also returns the
@@ -60,7 +61,7 @@ func (t *Table) destinations(r *Request, d *RoutingDecision) (place string, _ Sp
 	f := t.tenants.Peek(string(d.Tenant.Name()))
 	p := t.PlaceOf(h, &f)
 	if rules, ok := h.Filters.(interface{ SplitOf(ruleID string) Split }); ok && d.Portion >= 0 {
-		return p.domain(), rules.SplitOf(d.rule.ID)
+		return p.domain(), rules.SplitOf(cmp.Or(d.rule.SplitID, d.rule.ID))
 	}
 	return p.domain(), nil
 }

@@ -90,7 +90,7 @@ func (s *scene) browse(site *site, v *visitor) (replies []reply) {
 			fail("explain says %d %s", said.Status, said.Reason)
 		}
 		if domain != "" {
-			if why := s.whyNot(site, v, one, domain); why != "" {
+			if why := s.whyNot(v, one, domain); why != "" {
 				fail("it is served in spite of %s; from the cache: %v", why, isCached)
 			}
 			if way := s.ruleFor(one).keys["split"] + s.ruleFor(one).keys["domain"]; hasOneSession(jar) && way != "" && cmp.Or(domains[way], domain) != domain {
@@ -129,20 +129,17 @@ func (s *scene) ruleFor(one *visit) sceneRule {
 	return sceneRule{}
 }
 
-// whyNot returns why a domain must not serve a request, or not without a warning; empty: it may.
-func (s *scene) whyNot(site *site, v *visitor, one *visit, domain string) string {
-	own := s.ruleFor(one)
+// whyNot returns why a domain must not serve a request; empty: it may.
+func (s *scene) whyNot(v *visitor, one *visit, domain string) string {
 	for key, passes := range map[string]bool{"basic_auth": v.hasPassword, "forward_auth": v.hasSession, "respond": false} {
-		if passes {
-			continue
-		}
-		if cmp.Or(own.keys[key], s.domains[domain][key], s.service[key], "off") != "off" {
-			return key
-		}
-		for _, other := range s.rules {
-			if own.keys[key] == "" && cmp.Or(other.keys[key], "off") != "off" && other.matches(one, one.path) && !strings.Contains(fmt.Sprint(site.config.Warnings), "do not get the "+key) {
-				return "the " + key + " of the rule for " + other.conditions
+		var values []string // the most specific one first
+		for _, r := range s.rules {
+			if r.matches(one, one.path) {
+				values = append(values, r.keys[key])
 			}
+		}
+		if !passes && cmp.Or(append(values, s.domains[domain][key], s.service[key], "off")...) != "off" {
+			return key
 		}
 	}
 	if v.host == "core.app.test" && s.domains["private"]["allow_from"] != "" && v.address != "10.0.0.1" {

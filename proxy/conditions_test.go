@@ -70,7 +70,7 @@ func TestSecondValuePassesNoGuard(t *testing.T) {
 		"/?action=login&action=delete": "400", "/?action=delete&action=login": "400", "/?action=login&+action=delete": "400", "/?action=login&a;action=delete": "400",
 		"/\nX-Action: ping": "200", "/\nX-Action: ping\nX-Action: delete": "400", "/\nX-Action: ping\nX_Action: delete": "400", "/\nCookie: a=1\nCookie: open=1": "200",
 		"/?action=view\nCookie: sid=1": "200", "/?action=view&action=delete\nCookie: sid=1": "400", "/?Action=view\nCookie: sid=1": "400",
-		"/?tag=a&tag=b" + password("ann", "secret"): "200", "open.test/?tag=a&tag=b": "200", "open.test/?tag=a&tag=b&tag=secret": "400"})
+		"/?tag=a&tag=b" + password("ann", "secret"): "200", "open.test/?tag=a&tag=b": "200", "open.test/?tag=a&tag=b&tag=secret": "401"})
 }
 
 // TestQueryReplacesNoRewrite: PHP takes the last value of a parameter, which is the client's.
@@ -124,7 +124,7 @@ func TestGuardTakesLastSlash(t *testing.T) {
   api: {hosts: [app.test/api], domains: [app], rules: [{path: /api/metrics, basic_auth: users}, {path_regex: '\.sql$', respond: 403}]},
   closed: {hosts: [closed.test], domains: {other: {}}, basic_auth: users, rules: [{path: /a, basic_auth: off, forward_auth: LOGIN}]}`})
 	s.wantStatuses(map[string]string{"/metrics/" + password("ann", "secret"): "200", "/stats/": "401", "/stats/" + password("ann", "secret"): "200", "/admin": "302", "/old": "403",
-		"/do/?a=login": "200", "/do/?a=login&a=delete": "400", "/do%2F?a=login&a=delete": "400", "/two/a/": "400", "/a.php/": "403", "/a;b.php/": "400", "/u/ann/": "401", "/list/a": "200",
+		"/do/?a=login": "200", "/do/?a=login&a=delete": "400", "/do%2F?a=login&a=delete": "400", "/two/a/": "401", "/a.php/": "403", "/a;b.php/": "400", "/u/ann/": "401", "/list/a": "200",
 		"/API/metrics/": "401", "/API/a;b.sql": "400", "/API/metrics%2F": "400", "closed.test/a/\nCookie: sid=1": "400"})
 	s.want("GET /u/ann/"+password("ann", "secret"), "GET /users/ann\n")
 }
@@ -132,8 +132,8 @@ func TestGuardTakesLastSlash(t *testing.T) {
 // TestReplyHidesNoGuard: a rule that would respond to another reading does not respond to this request.
 func TestReplyHidesNoGuard(t *testing.T) {
 	t.Parallel()
-	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path: /metrics, headers: {Accept: text/html}, redirect_to: /graphs}, {path: /metrics, basic_auth: users},
-    {path: /do, query_params: {a: login}, background: true}, {path: /do, query_params: {old: "1"}, redirect_to: /new}, {path: /do, basic_auth: users},
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path: /metrics, headers: {Accept: text/html}, redirect_to: /graphs, basic_auth: off}, {path: /metrics, basic_auth: users},
+    {path: /do, query_params: {a: login}, basic_auth: off}, {path: /do, query_params: {old: "1"}, redirect_to: /new}, {path: /do, basic_auth: users},
     {path_regex: '\.bak$', headers: {X-A: "1"}, respond: {status: 202}}, {path_regex: '\.bak$', respond: 403}, {path: /moved, redirect_to: /new}]}`})
 	s.wantStatuses(map[string]string{"/metrics\nAccept: text/html": "302", "/metrics/\nAccept: text/html": "401", "/do?a=login&old=1": "200", "/do?a=login&a=delete&old=1": "400",
 		"/do/?a=login&a=delete&old=1": "400", "/do/?old=1": "401", "/a;b.bak\nX-A: 1": "400", "/moved/": "200"})
@@ -145,7 +145,7 @@ func TestSecondValueBelowRedirect(t *testing.T) {
 	s := start(t, plan{services: `app: {hosts: [app.test, old.test], domains: {web: {}}, rules: [{redirect_to: {hostname: app.test}}, {path_prefix: /old, url_rewrite: {replace_prefix_match: /}},
     {path: /do, query_params: {a: login}, basic_auth: off}, {path: /do, basic_auth: users},
     {path: /x/do, redirect_to: {hostname: app.test}}, {path_prefix: /x, query_params: {a: login}, basic_auth: off}, {path_prefix: /x, basic_auth: users}]}`})
-	s.wantStatuses(map[string]string{"/do/?a=login": "200", "/do/?a=login&a=delete": "403", "/old/do/?a=login&a=delete": "404", "/x/do?a=login": "200", "/x/do?a=login&a=delete": "403"})
+	s.wantStatuses(map[string]string{"/do/?a=login": "200", "/do/?a=login&a=delete": "403", "/old/do/?a=login&a=delete": "404", "/x/do?a=login": "200", "/x/do?a=login&a=delete": "400"})
 }
 
 // TestHomePageOfFrontController: the last slash of /index.php/ is that of the configuration.

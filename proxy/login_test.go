@@ -396,7 +396,8 @@ func TestForwardAuthOverTLS(t *testing.T) {
 func TestRulesIgnoreHeadersOfLogins(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, basic_auth: users,
-		rules: [{path: /admin, headers: {X-User: ann}}, {path: /admin, headers: {X-Own: ann}}, {path: /admin, respond: 403}]}`})
+		rules: [{path: /admin, headers: {X-User: ann}, respond: off}, {path: /admin, headers: {X-Own: ann}, respond: off},
+		{path: /admin, respond: 403}]}`})
 	s.want("GET /admin\nX-User: ann"+password("bob", "secret"), "status 403")
 	s.want("GET /admin\nX-Own: ann"+password("bob", "secret"), "status 200")
 }

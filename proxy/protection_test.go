@@ -217,10 +217,10 @@ func TestRedirectToItselfAtOwnHost(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}, rules: [{path_prefix: /site/a, basic_auth: users},
 		{path: /site/a/b, redirect_to: /a/b}, {path: /site/a/c, redirect_to: /a/c, basic_auth: off}, {path: /site/d, redirect_to: /d}]}`})
-	s.want("GET www.acme.test/a/b", "status 403")
+	s.want("GET www.acme.test/a/b", "status 401")
 	s.want("GET www.acme.test/a/c", "status 200")
 	s.want("GET www.acme.test/d", "status 200")
-	s.want("GET acme.app.test/site/a/b", "status 302")
+	s.want("GET acme.app.test/site/a/b"+password("ann", "secret"), "status 302")
 }
 
 // TestFinalFormMeetsNoOtherGuard has requests that fall through a redirect, or are rewritten.
@@ -235,12 +235,12 @@ func TestFinalFormMeetsNoOtherGuard(t *testing.T) {
 		admin = `{path_regex: /admin, basic_auth: users}`
 	)
 	for _, c := range [][4]string{ // rules, settings of web, request, status
-		{self + "}, " + admin, "", "acme.app.test/admin", "403"},
+		{self + "}, " + admin, "", "acme.app.test/admin", "401"},
 		{self + "}, " + admin, "", "acme.app.test/a", "200"},
 		{self + ", basic_auth: off}, " + admin, "", "acme.app.test/admin", "200"},
-		{self + "}, {path_regex: /a, respond: 200}, " + admin, "", "acme.app.test/admin", "403"},
+		{self + "}, {path_regex: /a, respond: 200}, " + admin, "", "acme.app.test/admin", "401"},
 		{self + ", domain: new}, {path_regex: /admin, domain: closed}", "", "acme.app.test/admin", "403"},
-		{"{path_regex: ^/a, " + own + "}, {path_regex: '/$', " + own + "}, " + admin, "", "shop.acme.test/admin/", "403"},
+		{"{path_regex: ^/a, " + own + "}, {path_regex: '/$', " + own + "}, " + admin, "", "shop.acme.test/admin/", "401"},
 		{"{path_prefix: /a, domain: new, " + own + "}", "basic_auth: users", "shop.acme.test/a", "403"},
 		{"{path_prefix: /a, domain: new, " + own + "}", "", "shop.acme.test/a", "200"},
 		{query, "", "acme.app.test/p/admin", "404"},
@@ -249,7 +249,7 @@ func TestFinalFormMeetsNoOtherGuard(t *testing.T) {
 		{query, "", "acme.app.test/p/a", "200"},
 		{strip + "}, {path_prefix: /admin, domain: closed}", "", "acme.app.test/old/admin", "404"},
 		{strip + "}, {path_prefix: /admin, domain: closed, respond: off}", "", "acme.app.test/old/admin", "200"},
-		{strip + "}, " + admin, "", "acme.app.test/old/admin", "404"},
+		{strip + "}, " + admin, "", "acme.app.test/old/admin", "401"},
 		{strip + ", basic_auth: off}, " + admin, "", "acme.app.test/old/admin", "200"},
 	} {
 		t.Run(c[0], func(t *testing.T) {

@@ -183,6 +183,11 @@ func TestURLRewrite(t *testing.T) {
 	t.Parallel()
 	type to = filter.URLRewrite
 	strip := to{Path: filter.NewPath{Prefix: "/"}}
+	rewriting := func(prefix string, to to) filter.Rule { // as an exception to the last rule
+		r := rewriting(prefix, to)
+		r.Filters.Off = []string{"respond"}
+		return r
+	}
 	p := startRuled(t, filter.Config{Rules: filter.Rules{rewriting("/app", strip), rewriting("/t/acme", strip), rewriting("/shop", strip), rewriting("/v1/a", to{Path: filter.NewPath{Prefix: "/v2"}}),
 		rewriting("/full", to{Path: filter.NewPath{Full: "/index.php"}}), rewriting("/host", to{Hostname: "in.test:8080"}), rewriting("/beta", to{Hostname: "beta.apps.test"}),
 		rewriting("/secret", to{Hostname: "secret.test"}), {Match: filter.Match{Prefix: "/admin"}, Route: balancer.Rule{SubDomain: "mgt"}, Restricted: true},
@@ -296,6 +301,8 @@ func TestRulesAllocateNothing(t *testing.T) {
 		t.Skip("the race detector allocates")
 	}
 	requireNoAllocations(t, startRuled(t, filter.Config{Rules: manyRules(1000)}, echoMember(plainAnswer)))
+	inheriting := filter.Rules{{Match: filter.Match{Regex: "/"}}, {Filters: filter.Config{Off: []string{"respond"}}}}
+	requireNoAllocations(t, startRuled(t, filter.Config{Rules: inheriting}, echoMember(plainAnswer)))
 }
 
 // TestRulesSeeReplacedHeaders: a rule reads the headers that Jetway writes anew for members, in each spelling that Jetway follows.

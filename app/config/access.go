@@ -8,18 +8,20 @@ import (
 	"slices"
 	"strings"
 
+	"gopkg.in/yaml.v3"
+
 	"jetway/balancer"
 	"jetway/internal/pattern"
 	"jetway/proxy/filter"
 	"jetway/tenant"
 )
 
-// This file finds the requests that lose a login, a refusal or allow_from, because only one rule applies.
+// This file describes what rules do about access, and finds those that lead requests away from a domain with a guard.
 
 // RuleAccess is what a list of rules does about who gets in.
 type RuleAccess struct {
 	Guards   []RuleKey // rules keep clients out by these
-	Openings []RuleKey // requests of these rules do not get a key that another rule or a domain has, or switch it off
+	Openings []RuleKey // these rules switch a key off, or lead away from a domain that has it
 	Proofs   []RuleKey // rules have logins that prove the tenant
 
 	order []*rulePaths // as requests try them
@@ -60,11 +62,6 @@ func switchesOff(f *filter.Config, key string) bool {
 // The keys by which a rule leads to a domain or sub-domain that keeps clients out.
 const byDomain, bySubDomain = "domain", "sub_domain"
 
-// ruleMentions is mentions for a rule, which also has those two keys.
-func ruleMentions(r *filter.Rule, key string) bool {
-	return key == byDomain && r.Route.Portions() != nil || key == bySubDomain && r.Route.SubDomain != "" || mentions(&r.Filters, key)
-}
-
 // guardKeysOfRule returns the keys by which a rule keeps out clients that one of its clusters would let in. w can be nil.
 func guardKeysOfRule(r *filter.Rule, w *way, users []*clusterAt) (keys []string) {
 	for _, login := range r.Filters.Logins() {
@@ -87,106 +84,116 @@ func guardKeysOfRule(r *filter.Rule, w *way, users []*clusterAt) (keys []string)
 	return append(keys, byDomain)
 }
 
-// checkAccess warns of each rule that can take a request from one that keeps clients out, or from such a domain, and says nothing
-// about this. order has the rules as requests try them, and users are their clusters.
+// checkAccess describes a list of rules. order has them as requests try them, and users are their clusters.
 func (d *decoder) checkAccess(order []*filter.Rule, users []*clusterAt, ways map[*filter.Rule]*way) *RuleAccess {
-	type kind struct{ key, route string } // route is only for byDomain and bySubDomain
-	access, later, kinds := &RuleAccess{}, map[kind]*guards{}, []kind(nil)
+	access := &RuleAccess{}
 	if !users[0].HasDomain() { // no request reaches a member
 		return access
 	}
-	refusing := slices.IndexFunc(users, func(c *clusterAt) bool { return c.settings.Refuses() })
-	access.order = make([]*rulePaths, len(order))
-	routeOf := func(r *filter.Rule) string {
-		if ways[r] == nil {
-			return ""
-		}
-		return fmt.Sprint(r.Route.Portions(), r.Route.SubDomain)
-	}
-	guardsLike := func(r *filter.Rule, key string) *guards {
-		k := kind{key: key}
-		if key == byDomain || key == bySubDomain {
-			k.route = routeOf(r)
-		}
-		if later[k] == nil {
-			later[k], kinds = &guards{byPath: map[string][]*rulePaths{}}, append(kinds, k)
-		}
-		return later[k]
-	}
-	forPlans := slices.DeleteFunc(slices.Clone(order), func(r *filter.Rule) bool { return len(r.Match.Plans) == 0 || r.Filters.Refuses() })
-	arePlansExcepted := func(r, guard *filter.Rule) bool {
-		return isExceptionForPlans(r, guard) || !slices.ContainsFunc(r.Match.Plans, func(plan string) bool {
-			return !slices.ContainsFunc(forPlans, func(other *filter.Rule) bool {
-				return slices.Contains(other.Match.Plans, plan) && isExceptionForPlans(other, guard)
-			})
-		})
-	}
-	for _, r := range order { // a guard takes the other spelling of its path, unless a rule names that, wherever in the order
-		if other := withOtherLastSlash(r.Match.Path); other != "" {
-			for _, key := range guardKeysOfRule(r, ways[r], users) {
-				guardsLike(r, key).addAt("="+strings.ToLower(other), &rulePaths{Rule: r})
-			}
-		}
-	}
-	for i, r := range slices.Backward(order) {
-		own, route, opened := &rulePaths{Rule: r}, routeOf(r), []string(nil)
-		access.order[i], own.responds = own, own.alwaysResponds(users)
-		open := func(key, message, expected string) {
-			if !own.responds && !slices.Contains(opened, key) {
-				d.warn(d.at(r), message, expected)
-				access.Openings, opened = append(access.Openings, ruleKey(r, key)), append(opened, key)
-			}
-		}
-		for _, k := range kinds {
-			key := k.key
-			if own.responds || ruleMentions(r, key) && (k.route == "" || k.route == route) { // saves the search
-				continue
-			}
-			guard := later[k].overlapping(own, nil)
-			if guard != nil && key == "respond" && isExceptionForPlans(r, guard) {
-				if guard = later[k].overlapping(own, arePlansExcepted); guard == nil {
-					access.Openings = append(access.Openings, ruleKey(r, key))
-				}
-			}
-			if guard != nil && !(ruleMentions(r, key) && leadsAsMeant(r, guard, ways, users)) {
-				name, expected := key, key+" in this rule too: with that value, another one, or off if that is meant"
-				if k.route != "" {
-					name, expected = "domain or sub_domain", key+" in this rule too: that one, or the usual one if that is meant"
-				}
-				open(key, fmt.Sprintf("only one rule applies, so these requests do not get the %s of the rule at line %d column %d", name, d.at(guard).Line, d.at(guard).Column), expected)
-			}
-		}
-		for _, lost := range cmp.Or(ways[r], &way{}).lost {
-			has := "does not"
-			if lost.differs {
-				has = "has it with other settings"
-			}
-			if !mentions(&r.Filters, lost.key) {
-				open(lost.key, fmt.Sprintf("the rule takes requests from %s, which has %s, to %s, which %s", lost.from, lost.key, lost.to, has)+lost.othersText(),
-					lost.key+" there or in this rule: with a value, or off if that is meant")
-			}
-		}
-		if r.Filters.Redirect != nil && !mentions(&r.Filters, "respond") {
-			refuser := slices.IndexFunc(cmp.Or(ways[r], &way{}).targets, func(c *clusterAt) bool { return c.settings.Refuses() })
-			if refusing >= 0 || refuser >= 0 {
-				open("respond", "a request for the target of this redirect is refused with 403, and does not get the respond of its domain",
-					"a target that the rule does not match, or respond: off in this rule if that is meant")
+	access.order = withWiderGuards(order)
+	refuses := slices.ContainsFunc(users, func(c *clusterAt) bool { return c.settings.Refuses() })
+	routes := map[*way]*guards{} // the later rules that lead to a guard
+	for _, own := range slices.Backward(access.order) {
+		r, w := own.Rule, cmp.Or(ways[own.Rule], &way{})
+		if own.responds = own.alwaysResponds(users); !own.responds && r.Inherited == 0 {
+			keys := d.warnOfDetours(own, w, refuses)
+			for _, key := range append(keys, d.warnOfOtherRoute(own, routes, ways, users)...) {
+				access.Openings = append(access.Openings, ruleKey(r, key))
 			}
 		}
 		for _, key := range guardKeysOfRule(r, ways[r], users) {
 			if key == byDomain || key == bySubDomain {
-				for _, to := range ways[r].targetsOf(r) {
+				for _, to := range w.targetsOf(r) {
 					own.guardKeys = append(own.guardKeys, to.guardKeys()...)
 				}
+				routes[w] = cmp.Or(routes[w], &guards{byPath: map[string][]*rulePaths{}})
+				routes[w].add(own)
 			} else {
 				own.guardKeys = append(own.guardKeys, key)
 			}
 			access.Guards = append(access.Guards, ruleKey(r, key))
-			guardsLike(r, key).add(own)
 		}
 		access.add(r)
 	}
 	return access
+}
+
+// withWiderGuards gives each rule what all its requests inherit: the guards of the rules for a folder around it.
+func withWiderGuards(order []*filter.Rule) []*rulePaths {
+	list, byFolder := make([]*rulePaths, len(order)), map[string][]int{}
+	hasPlans := slices.ContainsFunc(order, func(r *filter.Rule) bool { return r.Match.Plans != nil })
+	for i, r := range slices.Backward(order) {
+		list[i] = &rulePaths{Rule: r, whole: r}
+		var wider []int
+		for _, folder := range foldersOf(strings.TrimPrefix(list[i].pathKey(), "=")) {
+			wider = append(wider, byFolder[folder]...)
+		}
+		open := filter.ByAll &^ r.Settles()
+		if hasPlans { // they can have exceptions
+			open &^= filter.ByRefusal
+		}
+		for _, k := range slices.Sorted(slices.Values(wider)) {
+			if from := order[k]; open&from.Gives() != 0 && list[i].isCoveredBy(list[k]) {
+				list[i].whole, open = list[i].whole.With(from, from.Inheritable(open)), open&^from.Gives()
+			}
+		}
+		if r.Gives() != 0 && list[i].hasOnlyFolder() {
+			byFolder[list[i].pathKey()] = append(byFolder[list[i].pathKey()], i)
+		}
+	}
+	return list
+}
+
+// warnOfDetours returns the keys of the usual domains that the requests of a rule miss, although it does not name them.
+// refuses says that one of these domains refuses all requests.
+func (d *decoder) warnOfDetours(r *rulePaths, w *way, refuses bool) (keys []string) {
+	for _, lost := range w.lost {
+		if mentions(&r.whole.Filters, lost.key) {
+			continue
+		}
+		has := "does not"
+		if lost.differs {
+			has = "has it with other settings"
+		}
+		keys = append(keys, lost.key)
+		d.warn(d.at(r.Rule), fmt.Sprintf("the rule takes requests from %s, which has %s, to %s, which %s%s",
+			lost.from, lost.key, lost.to, has, lost.othersText()),
+			lost.key+" there or in this rule: with a value, or off if that is meant")
+	}
+	refuses = refuses || slices.ContainsFunc(w.targets, func(c *clusterAt) bool { return c.settings.Refuses() })
+	if refuses && r.Filters.Redirect != nil && !mentions(&r.Filters, "respond") && !slices.Contains(keys, "respond") {
+		keys = append(keys, "respond")
+		d.warn(d.at(r.Rule),
+			"a request for the target of this redirect is refused with 403, and does not get the respond of its domain",
+			"a target that the rule does not match, or respond: off in this rule if that is meant")
+	}
+	return keys
+}
+
+// warnOfOtherRoute returns the key by which a rule names a third place for requests that a wider rule leads to a guard.
+func (d *decoder) warnOfOtherRoute(r *rulePaths, routes map[*way]*guards, ways map[*filter.Rule]*way, users []*clusterAt) []string {
+	if ways[r.Rule] == nil {
+		return nil
+	}
+	var first *yaml.Node
+	var key string
+	for w, later := range routes {
+		guard := later.overlapping(r)
+		if w == ways[r.Rule] || guard == nil || guard.Gives()&filter.ByRoute&^r.Gives() != 0 || leadsAsMeant(r.whole, guard, ways[r.Rule], w, users) {
+			continue
+		}
+		if at := d.at(guard); first == nil || cmp.Or(at.Line-first.Line, at.Column-first.Column) < 0 {
+			if first, key = at, byDomain; guard.Route.SubDomain != "" {
+				key = bySubDomain
+			}
+		}
+	}
+	if first == nil {
+		return nil
+	}
+	d.warn(d.at(r.Rule), fmt.Sprintf("these requests do not get the %s of the rule at line %d column %d, which keeps clients out",
+		key, first.Line, first.Column), "that one, or the usual one if that is meant")
+	return []string{key}
 }
 
 // add notes the keys that a rule switches off, and whether it proves tenants.
@@ -204,6 +211,7 @@ func (a *RuleAccess) add(r *filter.Rule) {
 // rulePaths is a rule with the pattern of its paths.
 type rulePaths struct {
 	*filter.Rule
+	whole     *filter.Rule     // with the guards that all its requests inherit
 	compiled  *pattern.Pattern // nil: not needed so far
 	responds  bool             // see alwaysResponds
 	guardKeys []string         // by which it or the clusters to which it leads keep clients out
@@ -253,10 +261,8 @@ type guards struct {
 	byPattern []*rulePaths
 }
 
-func (g *guards) add(r *rulePaths) { g.addAt(r.pathKey(), r) }
-
-func (g *guards) addAt(key string, r *rulePaths) {
-	m := &r.Match
+func (g *guards) add(r *rulePaths) {
+	m, key := &r.Match, r.pathKey()
 	isPlain := func(m *filter.Match) bool {
 		return len(m.Headers)+len(m.Query)+len(m.HeaderRegexes)+len(m.QueryRegexes) == 0
 	}
@@ -287,13 +293,13 @@ func (r *rulePaths) pathKey() string {
 	return strings.ToLower(r.Match.Folder())
 }
 
-// overlapping returns a guard that can match a request of r, which comes before all of them; nil: there is none. except can be nil.
-func (g *guards) overlapping(r *rulePaths, except func(r, guard *filter.Rule) bool) *filter.Rule {
+// overlapping returns a guard that can match a request of r, which comes before all of them; nil: there is none.
+func (g *guards) overlapping(r *rulePaths) *filter.Rule {
 	overlap := func(a, b []string) bool {
 		return len(a) == 0 || len(b) == 0 || slices.ContainsFunc(a, func(item string) bool { return slices.Contains(b, item) })
 	}
 	counts := func(guard *rulePaths) bool {
-		return overlap(guard.AllMethods(), r.AllMethods()) && overlap(guard.Match.Plans, r.Match.Plans) && (except == nil || !except(r.Rule, guard.Rule))
+		return overlap(guard.AllMethods(), r.AllMethods()) && overlap(guard.Match.Plans, r.Match.Plans)
 	}
 	keys := []string{r.pathKey()}
 	for folder := strings.TrimPrefix(keys[0], "="); ; folder = folder[:strings.LastIndexByte(folder, '/')] {

@@ -26,51 +26,6 @@ services:
 	return c
 }
 
-// TestRuleTakesFromGuard: check warns unless it can rule that out, or the rule says that it is meant.
-func TestRuleTakesFromGuard(t *testing.T) {
-	f := func(guard, other, lost string) {
-		t.Helper()
-		c := parseApp(t, `domains: {d: {sub_domains: {worker: {}, mgt: {hosts: [], allow_from: [10.0.0.0/8]}}}}, rules: [{`+other+`}, {`+guard+`}, {path: /m, sub_domain: mgt, respond: 200}]`)
-		if got := fmt.Sprint(c.Warnings); lost == "" && len(c.Warnings) > 0 || lost != "" && (len(c.Warnings) != 1 || !strings.Contains(got, "do not get the "+lost+" of the rule at line 4")) {
-			t.Errorf("{%s} beside {%s}: %s, want %q", other, guard, got, lost)
-		}
-	}
-	const login = "forward_auth"
-	f("methods: [PUT], LOGIN", "path_prefix: /upload", login)
-	f("path_prefix: /api, methods: [PUT], LOGIN", "path: /API/files", login)
-	f("path_prefix: /api, methods: [GET], LOGIN", "path: /api/a, methods: [HEAD]", login)
-	f("path_prefix: /api, methods: [PUT], LOGIN", "path: /api/a, methods: [GET]", "")
-	f("path_prefix: /api, LOGIN", "path_prefix: /apis", "")
-	f("path_prefix: /api, LOGIN", "path_regex: api", "")
-	f("path_regex: ^/admin, LOGIN", "path_prefix: /admin/import", login)
-	f("path_regex: ^/admin, LOGIN", `path_regex: '\.pdf$'`, login)
-	f("path_regex: '^/(admin|staff)', LOGIN", "path_prefix: /upload", "")
-	f(`path_regex: '\.php$', respond: 403`, `path_regex: '\.pdf$'`, "")
-	f(`path_regex: '\.php$', respond: 403`, "path_prefix: /upload", "respond")
-	f(`path_regex: '\.php$', respond: 403`, "path_prefix: /upload, respond: off", "")
-	f("query_params: {do: edit}, LOGIN", "query_params: {do: show}", login)
-	f("headers: {X-Debug: '1'}, respond: 403", "methods: [GET], LOGIN", "respond")
-	f("path_prefix: /a, LOGIN", "path: /a/b, forward_auth: off", "")
-	f("path_prefix: /a, LOGIN", "path: /a/b, basic_auth: {users: ['a:{SHA}x']}", login)
-	f("path_prefix: /a, LOGIN", "path: /a/b, redirect_to: /c", "")
-	f("path_prefix: /a, LOGIN", "path: /a/b, redirect_to: 'https://b.test'", "")
-	f("path_prefix: /a, LOGIN", "path: /a/b, redirect_to: {scheme: https}", login)
-	f("path_prefix: /a, LOGIN", "path_prefix: /a/b, redirect_to: /a/b/home", login)
-	f("path_regex: ^/a, LOGIN", "path_regex: '^(/.*[^/])/*$', redirect_to: $1", login)
-	f("LOGIN", "path_regex: '^/old/(.*)', redirect_to: /new/$1", "")
-	f("LOGIN", "path: '/a b', redirect_to: /a%20b", login)
-	f("path: /a, LOGIN", "path: /a/", login) // without that rule, the guard takes the last slash
-	f("path: /a/, LOGIN", "path: /A", login)
-	f("path_regex: ^/a$, respond: 403", "path: /a/", "respond")
-	f("path: /a, sub_domain: mgt", "path: /a/", "domain or sub_domain")
-	f("path: /a, LOGIN", "path: /a/, forward_auth: off", "")
-	f("path: /a/, LOGIN", "path: /a, redirect_to: /a/", "")
-	f("path: /a, LOGIN", "path_prefix: /a", "")
-	f("path_regex: /$, LOGIN", "path: /a", "")
-	f("path_regex: admin, sub_domain: mgt", "path_prefix: /a, domain: d", "domain or sub_domain")
-	f("path_regex: admin, sub_domain: mgt", "path_prefix: /a, sub_domain: worker", "")
-}
-
 func TestRuleLeadsAroundLogin(t *testing.T) {
 	f := func(rule, other string, warns bool) {
 		t.Helper()
@@ -100,7 +55,7 @@ func TestRuleLeavesGuardedDomain(t *testing.T) {
 	f("", "LOGIN", "domain: new, forward_auth: off", false)
 	f("", "LOGIN", "domain: web", false)
 	f("", "LOGIN", "domain: sec", false)
-	f("", "respond: 403", "cache: true", true)
+	f("", "respond: 403", "cache: true", false)
 	f("respond: 403", "", "redirect_to: /a/b", true)
 	f("respond: 403", "", "redirect_to: /a/b, respond: off", false)
 	f("respond: 403", "", "redirect_to: /c", false)

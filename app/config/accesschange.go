@@ -29,6 +29,7 @@ type accessSide struct {
 type rulePair struct {
 	old, next *rulePaths
 	isNew     bool
+	whole     *filter.Rule // next, with the guards that this request inherits
 }
 
 // NewAccessChange prepares the comparison.
@@ -55,11 +56,12 @@ func (a *AccessChange) Lost(from, to balancer.ClusterID) (ended, changed, opened
 	was, is := a.before.clusters[from], a.after.clusters[to]
 	known := balancer.LostKeys(was, is, a.before.guards(was, &filter.Rule{}), a.after.guards(is, &filter.Rule{}))
 	for _, p := range a.pairs[lists] {
-		olds, nexts := a.before.targets(was, p.old.Rule), a.after.targets(is, p.next.Rule)
-		isSameSplit := len(olds) > 1 && len(nexts) > 1 && slices.Equal(p.old.Route.Split, p.next.Route.Split) && p.old.Route.SplitByRequest == p.next.Route.SplitByRequest
+		olds, nexts := a.before.targets(was, p.old.whole), a.after.targets(is, p.whole)
+		isSameSplit := len(olds) > 1 && len(nexts) > 1 && slices.Equal(p.old.whole.Route.Split, p.whole.Route.Split) &&
+			p.old.whole.Route.SplitByRequest == p.whole.Route.SplitByRequest
 		for _, old := range olds {
 			for _, next := range nexts {
-				guards, nextGuards := a.before.guards(old, p.old.Rule), a.after.guards(next, p.next.Rule)
+				guards, nextGuards := a.before.guards(old, p.old.whole), a.after.guards(next, p.whole)
 				if isSameSplit && old.Key.Domain != next.Key.Domain || slices.ContainsFunc(nextGuards, func(g balancer.Guard) bool { return g.Key == "respond" }) {
 					continue
 				}
@@ -141,7 +143,7 @@ func (a *RuleAccess) WithPathsOf(old *RuleAccess) *RuleAccess {
 		if path := withOtherLastSlash(r.Match.Path); r.IgnoresCase() && unnamed["="+strings.ToLower(path)] {
 			other := *r.Rule
 			other.Match.Path = path
-			more.order = append(more.order, &rulePaths{Rule: &other, responds: r.responds, guardKeys: r.guardKeys})
+			more.order = append(more.order, &rulePaths{Rule: &other, whole: r.whole, responds: r.responds, guardKeys: r.guardKeys})
 			for _, k := range a.Guards {
 				if k == ruleKey(r.Rule, k.Key) {
 					more.Guards = append(more.Guards, ruleKey(&other, k.Key))
@@ -158,7 +160,8 @@ func (a *RuleAccess) withNoRule() (list []*rulePaths) {
 		own := *r // paths changes it
 		list = append(list, &own)
 	}
-	return append(list, &rulePaths{Rule: &filter.Rule{}, isNone: true})
+	none := new(filter.Rule)
+	return append(list, &rulePaths{Rule: none, whole: none, isNone: true})
 }
 
 // rulePairs returns the pairs for which it cannot be ruled out that a request gets both rules, and then reaches a member.
@@ -166,7 +169,7 @@ func rulePairs(old, next []*rulePaths) []rulePair {
 	pairs, inOld, inNext := []rulePair{}, twins(next, old), twins(old, next)
 	effects, keys := make([]string, len(next)), make([]string, len(next))
 	for j, b := range next {
-		f := &b.Filters
+		f := &b.whole.Filters
 		effects[j], keys[j] = fmt.Sprint(f.Guards(), f.Off, f.Credential, f.Redirect != nil, b.Route.Portions(), b.Route.SubDomain), b.pathKey()
 	}
 	for i, a := range old {
@@ -177,7 +180,11 @@ func rulePairs(old, next []*rulePaths) []rulePair {
 				continue
 			}
 			if !b.responds && seen[effects[j]] < named && (j == inNext[i] || a.overlaps(b) && !slices.ContainsFunc(old[:i], b.isCoveredBy)) {
-				pairs = append(pairs, rulePair{a, b, j != inNext[i] && inNext[i] < len(next)})
+				p := rulePair{a, b, j != inNext[i] && inNext[i] < len(next), b.whole}
+				if p.isNew { // the request still matches the old rule
+					p.whole = b.below(next[inNext[i]])
+				}
+				pairs = append(pairs, p)
 				seen[effects[j]]++
 			}
 			if a.isCoveredBy(b) {
@@ -186,6 +193,15 @@ func rulePairs(old, next []*rulePaths) []rulePair {
 		}
 	}
 	return pairs
+}
+
+// below returns the rule as a request gets it that also matches a wider one.
+func (r *rulePaths) below(wider *rulePaths) *filter.Rule {
+	kinds := filter.ByAll &^ r.Settles()
+	if r.Match.Plans != nil { // it can be an exception
+		kinds &^= filter.ByRefusal
+	}
+	return r.whole.With(wider.whole, wider.whole.Inheritable(kinds))
 }
 
 // twins returns for each rule the index of the first other one that matches the same requests, or len(others).

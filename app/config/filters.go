@@ -89,6 +89,9 @@ func (d *decoder) filterSection(k *key, n *yaml.Node, word string, field reflect
 		k = k.withoutRequired()
 	}
 	d.section(k, section, own.Elem())
+	if s, ok := own.Interface().(*filter.BasicAuth); ok {
+		d.dropInheritedUsers(s)
+	}
 	field.Set(own)
 	d.positions[field.Addr().Interface()] = n
 }
@@ -135,8 +138,10 @@ func (c *Config) printDefaults(p printer, services *yaml.Node) filter.Rules {
 		n = c.printRouteDefaults(p)
 	}
 	p.omitDefaults = p.omitDefaults || p.shortServices
-	oneOfEach := slices.CompactFunc(slices.Clone(c.Clusters), func(a, b balancer.ClusterConfig) bool { return a.Service == b.Service })
-	rules := c.inheritRules(p, n, oneOfEach, nil)
+	var rules filter.Rules
+	if len(c.Clusters) > 0 && c.Clusters[0].Service != c.Clusters[len(c.Clusters)-1].Service {
+		rules = c.inheritRules(p, n, c.Clusters, nil)
+	}
 	if len(n.Content) > 0 {
 		add(services, "defaults", n)
 	}

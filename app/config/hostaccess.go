@@ -187,7 +187,7 @@ func (g *ruleGuards) in(folder string) *filter.Rule {
 	if r := g.below[strings.ToLower(folder)]; r != nil {
 		return r
 	}
-	return g.overlapping(&rulePaths{Rule: &filter.Rule{Match: filter.Match{Prefix: folder}}}, nil)
+	return g.overlapping(&rulePaths{Rule: &filter.Rule{Match: filter.Match{Prefix: folder}}})
 }
 
 // guardKeys returns all keys by which a cluster keeps clients out.

@@ -20,7 +20,6 @@ func (d *decoder) checkLogins(c *Config, clusters []clusterAt) {
 	for _, f := range d.filters {
 		if s, ok := f.entry.Settings.(*filter.BasicAuth); ok {
 			d.refuseTenantHeader(f.at, s.UserHeader, c)
-			d.warnOfInheritedUsers(f.at, s)
 		}
 		s, ok := f.entry.Settings.(*filter.ForwardAuth)
 		if !ok {
@@ -45,15 +44,13 @@ func (d *decoder) checkLogins(c *Config, clusters []clusterAt) {
 	d.warnOfLateHeaders(c, clusters)
 }
 
-// warnOfInheritedUsers warns of a level that names its users in one way, and so keeps those that it inherits in the other way.
-func (d *decoder) warnOfInheritedUsers(at *yaml.Node, s *filter.BasicAuth) {
-	hasFile, hasUsers := d.at(&s.File) != nil, d.at(&s.Users) != nil
-	switch {
-	case s.File == "" || len(s.Users) == 0 || hasFile == hasUsers:
-	case hasFile:
-		d.warn(at, `the inherited "users" of basic_auth can log in here too`, "users: [] beside the file, or those users if that is meant")
-	default:
-		d.warn(at, `the users in the inherited "file" of basic_auth can log in here too`, `file: "" beside the users, or that file if that is meant`)
+// dropInheritedUsers lets only those users in whom a level names itself, if it names any.
+func (d *decoder) dropInheritedUsers(s *filter.BasicAuth) {
+	switch hasFile, hasUsers := d.at(&s.File) != nil && s.File != "", d.at(&s.Users) != nil && s.Users != nil; {
+	case hasFile && !hasUsers:
+		s.Users = nil
+	case hasUsers && !hasFile:
+		s.File = ""
 	}
 }
 

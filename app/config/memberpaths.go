@@ -241,7 +241,8 @@ func (all *entrances) missedKeys(d door, public string, g *guardedPath) (taken d
 	if isSame || all.at(d.name, public) != d.entrance { // checkAccess and checkHostAccess judge the first
 		return d, nil
 	}
-	taken = door{d.entrance, d.rules.find(public, d.rule, g.rule)}
+	rule, whole := d.rules.find(public, d.rule, g.rule)
+	taken = door{d.entrance, rule}
 	if path, ok := taken.forMember(public); !ok || path != g.path || taken.rule.responds {
 		return taken, nil
 	}
@@ -249,7 +250,7 @@ func (all *entrances) missedKeys(d door, public string, g *guardedPath) (taken d
 	for _, pool := range all.reachOf(d).common(g.members) {
 		if to := members.clusters[pool]; to != nil && !seen[all.protection(to)] {
 			seen[all.protection(to)] = true
-			missed = append(missed, all.missedAt(to, taken, public, g)...)
+			missed = append(missed, all.missedAt(to, taken, whole, public, g)...)
 		}
 	}
 	return taken, missed
@@ -264,9 +265,12 @@ func (all *entrances) protection(c *balancer.ClusterConfig) string {
 	return all.protections[c]
 }
 
-// missedAt is missedKeys for one cluster behind the door.
-func (all *entrances) missedAt(to *balancer.ClusterConfig, d door, public string, g *guardedPath) []string {
-	has := all.keysOf(d, to)
+// missedAt is missedKeys for one cluster behind the door. whole is its rule with the guards that the path inherits.
+func (all *entrances) missedAt(to *balancer.ClusterConfig, d door, whole *filter.Rule, public string, g *guardedPath) []string {
+	if whole.LeadsToGuard && !d.rule.LeadsToGuard { // the rule that leads there is a door too
+		return nil
+	}
+	has := all.keysOf(door{d.entrance, &rulePaths{Rule: whole}}, to)
 	if slices.Contains(has, "respond") {
 		return nil
 	}
@@ -275,14 +279,14 @@ func (all *entrances) missedAt(to *balancer.ClusterConfig, d door, public string
 		if e := all.at(d.name, g.path); e != nil && g.rule.isNone && e.pattern == g.pattern {
 			return nil
 		}
-		if r := d.rules.find(g.path, g.rule, g.rule); r.guardKeys != nil && !r.paths().Match([]byte(public)) && d.rule.Route.Portions() == nil && d.rule.Route.SubDomain == "" {
+		if r, _ := d.rules.find(g.path, g.rule, g.rule); r.guardKeys != nil && !r.paths().Match([]byte(public)) && d.rule.Route.Portions() == nil && d.rule.Route.SubDomain == "" {
 			has = append(has, slices.DeleteFunc(slices.Clone(r.guardKeys), func(key string) bool { return switchesOff(&d.rule.Filters, key) })...)
 			return slices.DeleteFunc(slices.Clone(g.keys), func(key string) bool { return slices.Contains(has, key) || slices.Contains(has, "respond") })
 		}
 	}
-	other := balancer.LostGuards(g.rule.Filters.Guards(), all.guards(to, d.rule.Rule))
+	other := balancer.LostGuards(g.rule.Filters.Guards(), all.guards(to, whole))
 	return slices.DeleteFunc(slices.Clone(g.keys), func(key string) bool {
-		return slices.Contains(has, key) && (!slices.Contains(other, key) || mentions(&d.rule.Filters, key))
+		return slices.Contains(has, key) && (!slices.Contains(other, key) || mentions(&whole.Filters, key))
 	})
 }
 
@@ -362,7 +366,7 @@ func (d *decoder) checkSideDoors(c *Config, clusters []clusterAt) {
 	}
 	for _, s := range all.sideDoors(all.guardedPaths()) {
 		cl, none := byKey[s.clusters[0].Key], noValueOf(s.key)
-		if mentions(&s.rule.Filters, s.key) || !slices.Contains(cl.guardKeys(), s.key) && d.clusterMentions(cl, s.key) {
+		if mentions(&s.rule.whole.Filters, s.key) || !slices.Contains(cl.guardKeys(), s.key) && d.clusterMentions(cl, s.key) {
 			continue
 		}
 		at, owner, place := d.at(&cl.Hosts[slices.Index(cl.Hosts, s.pattern)]), quote(s.guard.pattern), "beside these hosts"

@@ -41,13 +41,24 @@ func (c *Config) inheritRules(p printer, section *yaml.Node, clusters []balancer
 			most = list
 		}
 	}
-	if counts[firstRule(most)] < len(clusters) && slices.ContainsFunc(most, func(r filter.Rule) bool { return r.IgnoresCase() }) {
-		return inherited // check would warn that the others replace rules that keep clients out
+	if counts[firstRule(most)] < len(clusters) && c.givesGuards(most, clusters) {
+		return inherited
 	}
 	if firstRule(most) != firstRule(inherited) {
 		add(section, "rules", p.rules(most))
 	}
 	return most
+}
+
+// givesGuards reports whether clusters with their own rules can inherit something from a list above them.
+func (c *Config) givesGuards(list filter.Rules, clusters []balancer.ClusterConfig) bool {
+	kinds := filter.ByAll
+	if !slices.ContainsFunc(clusters, func(cl balancer.ClusterConfig) bool {
+		return (&block{Cluster: cl, Filters: c.filters[cl.Key]}).keepsOut()
+	}) {
+		kinds &^= filter.ByRoute
+	}
+	return slices.ContainsFunc(list, func(r filter.Rule) bool { return r.Gives()&kinds != 0 })
 }
 
 // setRules sets the rules in the section of a cluster, unless it inherits them.

@@ -26,7 +26,7 @@ func newRuleFinder(a *RuleAccess) *ruleFinder {
 		if r.guardKeys != nil && (!r.hasOnlyFolder() || r.Match.Folder() != "") { // other rules are the exceptions of one for all
 			f.guards = append(f.guards, r)
 		}
-		if !r.responds && (r.isNone || r.Filters.URLRewrite != nil || slices.Contains(r.Filters.Off, "url_rewrite") || r.Route.Portions() != nil || r.Route.SubDomain != "") {
+		if !r.responds && r.Inherited == 0 && (r.isNone || r.Filters.URLRewrite != nil || slices.Contains(r.Filters.Off, "url_rewrite") || r.Route.Portions() != nil || r.Route.SubDomain != "") {
 			f.doors = append(f.doors, r)
 		}
 	}
@@ -34,24 +34,36 @@ func newRuleFinder(a *RuleAccess) *ruleFinder {
 }
 
 // find returns the rule for a path, if the request meets only the other conditions of the rules a and b.
-func (f *ruleFinder) find(path string, a, b *rulePaths) *rulePaths {
+// whole also has the guards that it inherits.
+func (f *ruleFinder) find(path string, a, b *rulePaths) (_ *rulePaths, whole *filter.Rule) {
 	others := func(r *rulePaths) filter.Match {
 		m := r.Match
 		m.Path, m.Prefix, m.Regex = "", "", ""
 		return m
 	}
-	lower, found := strings.ToLower(path), f.none
+	lower, matching := strings.ToLower(path), []*rulePaths{f.none}
 	for _, key := range append(foldersOf(lower), "="+lower) {
-		i := slices.IndexFunc(f.byPath[key], func(r *rulePaths) bool {
+		for _, r := range f.byPath[key] {
 			m := others(r)
-			return (m.Compare(&filter.Match{}) == 0 || reflect.DeepEqual(m, others(a)) || reflect.DeepEqual(m, others(b))) &&
-				(r.Match.Regex == "" && (r.IgnoresCase() || strings.HasPrefix(path, r.Match.Path+r.Match.Folder())) || r.Match.Regex != "" && r.paths().Match([]byte(path)))
-		})
-		if i >= 0 && f.positions[f.byPath[key][i]] < f.positions[found] {
-			found = f.byPath[key][i]
+			if (m.Compare(&filter.Match{}) == 0 || reflect.DeepEqual(m, others(a)) || reflect.DeepEqual(m, others(b))) && r.hasPath(path) {
+				matching = append(matching, r)
+			}
 		}
 	}
-	return found
+	slices.SortFunc(matching, func(a, b *rulePaths) int { return f.positions[a] - f.positions[b] })
+	found, whole, open := matching[0], matching[0].Rule, filter.ByAll&^matching[0].Settles()
+	for _, r := range matching[1:] {
+		whole, open = whole.With(r.Rule, r.Inheritable(open)), open&^r.Gives()
+	}
+	return found, whole
+}
+
+// hasPath reports whether the rule matches a path that has its pathKey.
+func (r *rulePaths) hasPath(path string) bool {
+	if r.Match.Regex != "" {
+		return r.paths().Match([]byte(path))
+	}
+	return r.IgnoresCase() || strings.HasPrefix(path, r.Match.Path+r.Match.Folder())
 }
 
 // examples returns some paths that the rule matches. It tries to find them in a folder too.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -134,6 +135,10 @@ func (d *decoder) checkHostRules(c *Config, clusters []clusterAt) {
 		list := users[first]
 		rules := list[0].settings.Rules
 		for i := range rules {
+			if rules[i].Inherited > 0 { // it has only guards, which need not fit these hosts
+				d.checkInheritedRule(&rules[i])
+				continue
+			}
 			d.checkRulePath(&rules[i], list)
 			d.checkConditions(&rules[i], usualPath)
 			d.checkInheritedRewrite(&rules[i], list)
@@ -199,7 +204,9 @@ func inOrder(rules filter.Rules) []*filter.Rule {
 	for i := range rules {
 		order[i] = &rules[i]
 	}
-	slices.SortStableFunc(order, func(a, b *filter.Rule) int { return a.Match.Compare(&b.Match) })
+	slices.SortStableFunc(order, func(a, b *filter.Rule) int {
+		return cmp.Or(cmp.Compare(a.Inherited, b.Inherited), a.Match.Compare(&b.Match))
+	})
 	return order
 }
 
@@ -261,6 +268,9 @@ func canMatch(r *rulePaths, hosts []string) bool {
 func (d *decoder) checkHiddenRules(order []*filter.Rule) {
 	earlier := map[string][]*filter.Rule{} // by their conditions other than methods
 	for _, r := range order {
+		if r.Inherited > 0 {
+			break
+		}
 		m := &r.Match
 		path, conditions, left := fmt.Sprintf("%q%q%q", m.Path, m.Folder(), m.Regex), valueConditions(m), slices.Clone(r.AllMethods())
 		hides := func(other *filter.Rule) bool {

@@ -97,8 +97,6 @@ func TestRuleMistakes(t *testing.T) {
 		t.Error(err, c.Warnings)
 	}
 	const login = `forward_auth: "http://127.0.0.1:1/"`
-	f(`{path_prefix: /app/a/b}, {path_prefix: /app/a, `+login+`}`, "13: only one rule applies, so these requests do not get the forward_auth of the rule at line 10 column 38")
-	f(`{path: /app/a, methods: [PUT]}, {path_prefix: /app/a, sub_domain: mgt}`, "13: only one rule applies, so these requests do not get the domain or sub_domain")
 	if c, err := loadRules(t, `[{path_prefix: /app/a, `+login+`}, {path: /app/a/b, forward_auth: off}, {path: /app/a/c, respond: 404}, {path: /app/ab}, {path_regex: x},
       {path_prefix: /app/m, sub_domain: mgt}, {path: /app/m/x, sub_domain: worker}]`); err != nil || len(c.Warnings) > 0 {
 		t.Error(err, c.Warnings)

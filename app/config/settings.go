@@ -2,7 +2,6 @@ package config
 
 import (
 	"encoding/json"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -85,15 +84,6 @@ func rewritesToAnyPath(r *filter.Rule, cl *clusterAt) bool {
 		}
 	}
 	return isChosen && slices.ContainsFunc(roots, func(root string) bool { return strings.HasPrefix(root, fixed) })
-}
-
-// isExceptionForPlans reports whether a rule lets some plans past the refusal of another one whose other conditions it repeats.
-func isExceptionForPlans(r, guard *filter.Rule) bool {
-	a, b := &r.Match, &guard.Match
-	repeats := func(own, ofGuard map[string]string) bool { return len(ofGuard) == 0 || maps.Equal(own, ofGuard) }
-	return len(a.Plans) > 0 && len(b.Plans) == 0 && a.Path == b.Path && a.Folder() == b.Folder() && a.Regex == b.Regex &&
-		(len(b.Methods) == 0 || len(a.Methods) > 0) && repeats(a.Headers, b.Headers) && repeats(a.Query, b.Query) &&
-		repeats(a.HeaderRegexes, b.HeaderRegexes) && repeats(a.QueryRegexes, b.QueryRegexes)
 }
 
 // unknownQuotaServices warns of the first tenant of a file whose quota is for a service that does not exist.

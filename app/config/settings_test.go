@@ -73,12 +73,7 @@ func TestRulesAboutTenantsAreChecked(t *testing.T) {
 	f("", "rules: [{path_prefix: /a, plans: [gold]}, {path_prefix: /a, respond: 402}]", "")
 	const pair = "{path_prefix: /a, plans: [gold]}, {path_prefix: /a, respond: 402}, "
 	f("", "rules: ["+pair+"{path_prefix: /a/b, plans: [gold]}, {path_prefix: /a/b, respond: 402}]", "")
-	f("", "rules: ["+pair+"{path_prefix: /a, query_params: {debug: x}, respond: 403}]", "do not get the respond")
-	f("", "rules: [{plans: [gold]}, {methods: [POST], respond: 403}]", "do not get the respond")
 	f("", "rules: [{plans: [gold], methods: [POST]}, {methods: [POST], respond: 403}]", "")
-	f("", "rules: [{path_prefix: /a, plans: [gold]}, {path_prefix: /a, respond: 402}, {path_regex: env, respond: 404}]", "do not get the respond")
-	f("", "rules: [{path_prefix: /a, plans: [gold], respond: 402}, {path: /a/b}]", "do not get the respond")
-	f("", "rules: [{path_prefix: /a, plans: [gold]}, {path_prefix: /a, forward_auth: 'http://127.0.0.1:1/'}]", "do not get the forward_auth")
 	const open, leads = "rules: [{open_when: suspended, ", "leads to all paths"
 	f("", "rules: [{path: /a, open_when: paused}]", "suspended")
 	f("", open+"headers: {X-Pay: a}}]", "opens the whole host")

@@ -99,7 +99,7 @@ func (d *detour) othersText() string {
 	return ""
 }
 
-// check checks the domains and sub-domains of a list of rules, which the users have. It sets Restricted.
+// check checks the domains and sub-domains of a list of rules, which the users have. It sets Restricted and LeadsToGuard.
 func (w *ruleWays) check(rules filter.Rules, users []*clusterAt) map[*filter.Rule]*way {
 	ways, known := map[*filter.Rule]*way{}, map[string]*way{}
 	byDomain := map[string][]*clusterAt{}
@@ -125,7 +125,7 @@ func (w *ruleWays) check(rules filter.Rules, users []*clusterAt) map[*filter.Rul
 		if known[key] == nil || !known[key].isValid {
 			known[key] = w.find(r, at, users, byDomain)
 		}
-		ways[r], r.Restricted = known[key], known[key].restricted
+		ways[r], r.Restricted, r.LeadsToGuard = known[key], known[key].restricted, known[key].protects
 		for _, u := range ways[r].uneven {
 			if !mentions(&r.Filters, u.key) {
 				w.d.warn(at, fmt.Sprintf("the rule leads some tenants to %s, which has %s, and others to %s, which does not", u.from, u.key, u.to)+u.othersText(),
@@ -229,13 +229,13 @@ func (w *way) targetsOf(r *filter.Rule) []*clusterAt {
 
 // leadsAsMeant reports whether each cluster to which r leads is the usual one, or keeps out whom those of the guard do, or has
 // the difference written down.
-func leadsAsMeant(r, guard *filter.Rule, ways map[*filter.Rule]*way, users []*clusterAt) bool {
+func leadsAsMeant(r, guard *filter.Rule, own, ofGuard *way, users []*clusterAt) bool {
 	hasShared := slices.ContainsFunc(users, func(c *clusterAt) bool { return c.TenantRanges.HasWildcard() })
-	for _, to := range ways[r].targetsOf(r) {
+	for _, to := range own.targetsOf(r) {
 		if slices.Contains(users, to) && (r.Route.Portions() == nil || to.TenantRanges.HasWildcard() || !hasShared && len(to.TenantRanges.IDRanges()) > 0) {
 			continue
 		}
-		for _, from := range ways[guard].targetsOf(guard) {
+		for _, from := range ofGuard.targetsOf(guard) {
 			lost := balancer.LostKeys(&from.ClusterConfig, &to.ClusterConfig, from.settings.Guards(), to.settings.Guards())
 			if slices.ContainsFunc(lost, func(key string) bool { return !mentions(&r.Filters, key) && !switchesOff(&to.settings, key) }) {
 				return false

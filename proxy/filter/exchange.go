@@ -75,6 +75,8 @@ type Exchange struct {
 	chainID      uint64         // see Chain.id
 	memberFields int            // in Response: how many of the headers were there before all filters
 	rule         *rule          // nil: none
+	seeks        Kinds          // while inherit runs: those that no rule has given so far
+	level        int            // the Inherited of the rules that the running search takes
 	fellThrough  bool           // a redirect has let the request pass, because it is for the target
 	looksAround  bool           // while LeadsElsewhere runs
 	hasHeaders   map[*rule]bool // what it has found out

@@ -32,8 +32,10 @@ func (c *Chain) Guards() (list []balancer.Guard) {
 }
 
 // HasGuard reports whether Guards has any.
-func (c *Chain) HasGuard() bool {
-	return c.hasLogin || slices.ContainsFunc(c.filters, func(f *instance) bool { return f != nil && f.refuses() })
+func (c *Chain) HasGuard() bool { return c.hasLogin || c.refuses() }
+
+func (c *Chain) refuses() bool {
+	return slices.ContainsFunc(c.filters, func(f *instance) bool { return f != nil && f.refuses() })
 }
 
 // RuleGuards returns a function that reports whether a rule for a path keeps clients out, whatever its other conditions are;
@@ -95,7 +97,7 @@ func (r *rule) names(key string) bool {
 }
 
 // responds reports whether the rule has a redirect or a fixed response.
-func (r *rule) responds() bool { return r.Filters.Redirect != nil || r.Filters.Respond != nil }
+func (r *Rule) responds() bool { return r.Filters.Redirect != nil || r.Filters.Respond != nil }
 
 // onlyResponds reports whether it does so to all clients, without an error.
 func (r *rule) onlyResponds() bool { return !r.protects && r.responds() }

@@ -22,6 +22,10 @@ type ruleIndex struct {
 	protects     bool     // one of the rules does
 	hasPlans     bool     // one of the rules names plans
 	others       ruleList // with a regular expression or without a path
+
+	gives  Kinds // that its rules can inherit
+	levels int   // the highest Inherited
+	none   *rule // inherits if only rules with Inherited match
 }
 
 // ruleList has the rules for one path.
@@ -127,7 +131,7 @@ func (l *ruleList) first(x *Exchange, path []byte) *rule {
 		return l.firstByValues(x, path)
 	}
 	for _, r := range l.rules {
-		if r.matches(x, path) {
+		if x.wants(r, path) && r.matches(x, path) {
 			return r
 		}
 	}
@@ -161,7 +165,7 @@ func (l *ruleList) firstByValues(x *Exchange, path []byte) *rule {
 	best := len(l.rules)
 	for _, list := range [...][]int{candidates, l.rest} {
 		for _, i := range list {
-			if i > best || l.rules[i].matches(x, path) {
+			if i > best || x.wants(l.rules[i], path) && l.rules[i].matches(x, path) {
 				best = min(best, i)
 				break
 			}
@@ -190,8 +194,10 @@ func (r *rule) describe() string {
 		return "none matches"
 	case r.number == 0:
 		return "a rule matches: " + r.Match.String()
+	case r.Route.ID == "":
+		return "none matches" + r.describeDonors()
 	}
-	return fmt.Sprintf("rule %d matches: %s", r.number, &r.Match)
+	return fmt.Sprintf("rule %d matches: %s%s", r.number, &r.Match, r.describeDonors())
 }
 
 // findForRequest is findInAllReadings for the request itself. A preflight can get the rule of the request that it announces, unless
@@ -234,15 +240,20 @@ func (index *ruleIndex) findInAllReadings(x *Exchange, path []byte) (r *rule, am
 	})
 }
 
-// find takes the same time for any number of rules with a path, a prefix, or the value of a header or parameter.
+// find returns the rule for one spelling of a path, with the guards that it inherits; nil: none.
 func (index *ruleIndex) find(x *Exchange, path []byte) *rule {
+	return index.inherit(x, index.first(x, path), path)
+}
+
+// first takes the same time for any number of rules with a path, a prefix, or the value of a header or parameter.
+func (index *ruleIndex) first(x *Exchange, path []byte) *rule {
 	if r := index.findByPath(x, path); r != nil {
 		return r
 	}
 	return index.others.first(x, path)
 }
 
-// findByPath is find among the rules with a path or a prefix.
+// findByPath is first among the rules with a path or a prefix.
 func (index *ruleIndex) findByPath(x *Exchange, path []byte) *rule {
 	var buf [256]byte
 	key := appendLowerPath(buf[:0], path[:min(len(path), index.longest+1)])
@@ -257,10 +268,18 @@ func (index *ruleIndex) findByPath(x *Exchange, path []byte) *rule {
 	return nil
 }
 
-// findExact is find among the rules with a path.
+// findExact is find, if a rule with a path matches.
 func (index *ruleIndex) findExact(x *Exchange, path []byte) *rule {
 	var buf [256]byte
-	return index.exact[string(appendLowerPath(buf[:0], path[:min(len(path), index.longest+1)]))].first(x, path)
+	var found *rule
+	list := index.exact[string(appendLowerPath(buf[:0], path[:min(len(path), index.longest+1)]))]
+	for ; found == nil && x.level <= index.levels; x.level++ {
+		found = list.first(x, path)
+	}
+	if x.level = 0; found == nil {
+		return nil
+	}
+	return index.find(x, path)
 }
 
 func appendLower(b, text []byte) []byte {

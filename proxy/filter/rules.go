@@ -18,7 +18,8 @@ import (
 	"jetway/internal/text"
 )
 
-// Rules give some requests of a host other settings. At most one rule applies to a request.
+// Rules give some requests of a host other settings. A request gets those of one rule, and the guards of all
+// that match, see inherit.go.
 type Rules []Rule
 
 // Rule is the settings for the requests that meet all its conditions.
@@ -26,10 +27,13 @@ type Rule struct {
 	Match   Match         `key:",inline"`
 	Route   balancer.Rule `key:",inline"`
 	Filters Config        `key:",inline"`
+	// `jetway check --print` writes this for the [guards](routing.md#guards) of a rule that stands this many lists higher up
+	Inherited int `key:"inherited,optional" max:"3"`
 
-	Restricted bool   // not all clients may use its domain or sub-domain, or it has another login
-	Rank       int    // among regular expressions, the lowest comes first, whatever the other conditions are
-	Order      string // among those of one Rank, the highest comes first
+	Restricted   bool   // not all clients may use its domain or sub-domain, or it has another login
+	LeadsToGuard bool   // its domain or sub-domain keeps out clients that would get in without the rule
+	Rank         int    // among regular expressions, the lowest comes first, whatever the other conditions are
+	Order        string // among those of one Rank, the highest comes first
 }
 
 // Match is the conditions of a rule.
@@ -90,22 +94,25 @@ func (m *Match) Compare(other *Match) int {
 func (list Rules) Splits() (splits []balancer.SplitRule) {
 	unsplit := ""
 	for _, r := range list {
-		if unsplit == "" && r.Route.Portions() == nil && r.Filters.Respond == nil && r.Filters.Redirect == nil {
+		if unsplit == "" && r.Inherited == 0 && r.Route.Portions() == nil && !r.responds() {
 			unsplit = r.Match.String()
 		}
 	}
 	for _, r := range list {
-		if split := r.Route.Portions(); split != nil {
+		if split := r.Route.Portions(); split != nil && r.routeCounts() {
 			splits = append(splits, balancer.SplitRule{Conditions: r.Match.String(), MatchesAll: r.Match.Compare(&Match{}) == 0 && r.Match.Also == "", Split: split, ByRequest: r.Route.SplitByRequest, Unsplit: unsplit})
 		}
 	}
 	return splits
 }
 
+// routeCounts reports whether requests can follow the domain or sub-domain of the rule.
+func (r *Rule) routeCounts() bool { return r.Inherited == 0 || r.LeadsToGuard }
+
 // SubDomainRules returns the rules that have a sub-domain, see balancer.Table.ClustersByRule.
 func (c *Chain) SubDomainRules() (list []balancer.SubDomainRule) {
 	for i := 0; c.rules != nil && i < len(c.rules.all); i++ {
-		if r := c.rules.all[i]; r.Route.SubDomain != "" {
+		if r := c.rules.all[i]; r.Route.SubDomain != "" && r.routeCounts() {
 			list = append(list, balancer.SubDomainRule{SubDomain: r.Route.SubDomain, Split: r.Route.Split, Plans: r.Match.Plans})
 		}
 	}
@@ -115,7 +122,7 @@ func (c *Chain) SubDomainRules() (list []balancer.SubDomainRule) {
 // SplitOf returns the split of the rule with an ID; nil: there is none.
 func (c *Chain) SplitOf(ruleID string) balancer.Split {
 	for i := 0; c.rules != nil && i < len(c.rules.all); i++ {
-		if r := &c.rules.all[i].Route; r.ID == ruleID {
+		if r := &c.rules.all[i].Route; r.ID == ruleID && r.Split != nil {
 			return r.Split
 		}
 	}
@@ -165,6 +172,7 @@ type rule struct {
 	regex, also    *pattern.Pattern
 	headers, query []condition
 	chain          *Chain
+	heritage
 }
 
 // New implements Settings.
@@ -177,6 +185,7 @@ func (list Rules) New(env *Env) (Filter, error) {
 		}
 	}
 	f := chooseAmong(all)
+	f.rules.prepareHeritage(env.chains.emptyChain())
 	var sum balancer.ServiceFilters
 	for _, r := range all {
 		sum = join(sum, r.chain.ofService)
@@ -240,17 +249,29 @@ func (r *rule) hasPath(path []byte) bool {
 	return string(path) == want || r.protects && bytes.EqualFold(path, []byte(want))
 }
 
-// matches reports whether a request with this normalised path meets all conditions.
+// matches is meets for the running search. Of a rule that has inherited guards, it asks the rules that have these guards.
 func (r *rule) matches(x *Exchange, path []byte) bool {
+	if r.winner == nil {
+		return r.meets(x, path) && !(x.asMember && r.onlyResponds()) &&
+			!(x.looksBelow && x.passesOver(r)) && !(x.doubted != nil && x.looksFurther(r))
+	}
+	if !r.protects {
+		return r.winner.matches(x, path)
+	}
+	return !r.anyPart(func(part *rule) bool { return part.protects && !part.matches(x, path) })
+}
+
+// meets reports whether a request with this normalised path meets all conditions.
+func (r *rule) meets(x *Exchange, path []byte) bool {
 	m, method := &r.Match, x.Request.Method
 	if x.announced != nil {
 		method = x.announced
 	}
-	return r.hasPath(path) && !(x.asMember && r.onlyResponds()) &&
+	return r.hasPath(path) &&
 		(r.methods == nil || slices.ContainsFunc(r.methods, func(one string) bool { return bytes.EqualFold(method, []byte(one)) })) &&
 		(m.Plans == nil || slices.Contains(m.Plans, x.Plan)) && x.hasHeadersOf(r) &&
 		!slices.ContainsFunc(r.query, func(c condition) bool { return !x.hasParameter(c, r.protects) }) && (r.regex == nil || r.regex.Match(path)) &&
-		(r.also == nil || r.also.Match(path)) && !(x.looksBelow && x.passesOver(r)) && !(x.doubted != nil && x.looksFurther(r))
+		(r.also == nil || r.also.Match(path))
 }
 
 // HasRules reports whether the chain has rules.
@@ -289,7 +310,11 @@ func (r *Runner) LeadsElsewhereIn(filters balancer.Filters, target []byte, own s
 	path, query, _ := bytes.Cut(target, []byte("?"))
 	sent := r.Request.Query
 	r.Request.Query, r.looksAround = query, true
-	other := c.rules.findByPath(&r.Exchange, r.normalize(path))
+	path = r.normalize(path)
+	other := c.rules.findByPath(&r.Exchange, path)
+	if other != nil {
+		other = c.rules.inherit(&r.Exchange, other, path)
+	}
 	r.Request.Query, r.looksAround = sent, false
 	if other == nil || other == r.rule || len(text.EscapeURL(strings.TrimSuffix(other.Match.Path+other.Match.Prefix, "/"), "")) <= len(own) || !other.hasOwnWay() {
 		return false
@@ -321,9 +346,10 @@ func (r *Runner) Guard(filters balancer.Filters, path []byte) (*balancer.Rule, b
 	case found == nil, !found.protects:
 		return nil, balancer.OK
 	case r.rule != nil && filters == r.Route.Host.Filters && found.matches(&r.Exchange, r.normalize(r.Path)):
-		if found.regex != nil && r.misses(found.chain, false, nil) {
+		byRegex := found.anyPart(func(part *rule) bool { return part.protects && part.regex != nil })
+		if byRegex && r.misses(found.chain, false, nil) {
 			return nil, balancer.UnknownHost
-		} else if found.regex == nil || r.rule.choosesCluster() {
+		} else if !byRegex || r.rule.choosesCluster() {
 			return nil, balancer.OK
 		}
 	case found.Filters.Refuses(), !r.HasLoginsOf(found.chain):

@@ -64,7 +64,8 @@ func (index *ruleIndex) findSpelling(x *Exchange, s spelling) *rule {
 }
 
 // findInAllSpellings is findInAllReadings for one reading of the slashes. A request gets the rule whose guard it would pass
-// by a last slash, unless its own rule names that very path. If it would lose another guard there, it is ambiguous.
+// by a last slash. If its own rule names that very path, it gets only the guards. If it would lose another guard there,
+// it is ambiguous.
 func (index *ruleIndex) findInAllSpellings(x *Exchange, sent []byte) (r *rule, ambiguous bool) {
 	path := x.normalize(sent)
 	if r = index.find(x, path); r != nil && r.number > 0 {
@@ -89,7 +90,11 @@ func (index *ruleIndex) findInAllSpellings(x *Exchange, sent []byte) (r *rule, a
 		switch {
 		case index.passesGuardByValue(x, r, s.path), other != r && index.passesGuardByValue(x, other, s.path):
 			return r, true
-		case other == nil, other == r, s.onlySlash && r != nil && r.Match.Path != "", !s.isCut && other.matches(x, path), !x.lacksGuard(r, other):
+		case other == nil, other == r, !s.isCut && other.matches(x, path), !x.lacksGuard(r, other):
+		case s.onlySlash && r != nil && r.Match.Path != "":
+			if kinds := other.guardKinds() &^ r.own().settles; kinds != 0 {
+				r = r.with(donor{other, kinds})
+			}
 		case s.onlySlash && (other.Filters.Refuses() || !x.replacesGuard(other) && !x.lacksGuard(other, r)):
 			r = other
 		default:

@@ -92,6 +92,9 @@ const parametersRead = 1000
 
 // doubts reports whether a request that matches a rule does not do so for all members.
 func (x *Exchange) doubts(r *rule) bool {
+	if r.winner != nil { // a rule that says nothing about guards hides none
+		return r.anyPart(func(part *rule) bool { return part.settles != 0 && x.doubts(part) })
+	}
 	return slices.ContainsFunc(r.headers, x.hasOtherHeader) ||
 		len(r.query) > 0 && bytes.Count(x.Request.Query, []byte("&")) >= parametersRead ||
 		slices.ContainsFunc(r.query, func(c condition) bool { return x.hasOtherParameter(c) || r.protects && !x.hasParameter(c, false) })
@@ -119,7 +122,8 @@ func (index *ruleIndex) passesGuardByValue(x *Exchange, r *rule, path []byte) bo
 
 // looksFurther reports whether passesGuardByValue goes on after a rule that matches.
 func (x *Exchange) looksFurther(r *rule) bool {
-	return r == x.doubted || !x.lacksGuard(x.doubted, r) && x.doubts(r)
+	isPart := x.doubted.anyPart(func(part *rule) bool { return part == r })
+	return (isPart || !x.lacksGuard(x.doubted, r)) && x.doubts(r)
 }
 
 // lacksGuard reports whether the other rule keeps out clients that pass with r. Both can be nil.

@@ -62,7 +62,9 @@ services: {app: {hosts: ["*.a.test"], `+strings.ReplaceAll(keys, "URL", `"http:/
 	f(slash+wider, bare+wider, "the rule for path /a now lets clients in")
 	f(slash+"]", "rules: [{path: /a}]", "of the rule for path /a/ no longer")
 	f("rules: ["+admin+"]", none, "the forward_auth of the rule for path_prefix /admin no longer")
-	f("rules: ["+admin+"]", "rules: ["+admin+", {path: /admin/a}]", "the rule for path /admin/a now lets clients in without forward_auth")
+	f("rules: ["+admin+"]", "rules: ["+admin+", {path: /admin/a}]")
+	f("rules: ["+admin+", {path: /admin/a}]", "rules: ["+admin+"]")
+	f("rules: ["+admin+"]", "rules: ["+admin+", {path: /admin/a, forward_auth: off}]", "the rule for path /admin/a now lets clients in without forward_auth")
 	f("forward_auth: URL", "forward_auth: URL, rules: [{path: /a, forward_auth: off}]", "the rule for path /a now lets clients in")
 	f("domains: {d: {}, e: {tenants: [bank], allow_from: [10.0.0.0/8]}}", none, "from e/worker to d/worker: allow_from no longer")
 	const api = "domains: {d: {}} BESIDE api: {hosts: [api.test], domains: [d]"
