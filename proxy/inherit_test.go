@@ -29,7 +29,9 @@ type levelModel struct {
 
 func (m *guardModel) String() string {
 	var parts []string
-	conditions := [][2]string{{"path: %s", m.path}, {"path_prefix: %s", m.prefix}, {"path_regex: '%s'", m.regex}, {"methods: [%s]", m.method}}
+	conditions := [][2]string{
+		{"path: %s", m.path}, {"path_prefix: %s", m.prefix}, {"path_regex: '%s'", m.regex}, {"methods: [%s]", m.method},
+	}
 	for _, c := range conditions {
 		if c[1] != "" {
 			parts = append(parts, fmt.Sprintf(c[0], c[1]))
@@ -133,11 +135,13 @@ func TestRandomGuards(t *testing.T) {
 	for seed := first; seed < end; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			levels := randomLevels(rand.New(rand.NewPCG(seed, 129)))
-			web := levels[0].with("sub_domains: {worker: {hosts: [app.test]}, mgt: {hosts: [mgt.test], allow_from: [10.0.0.0/8]}}")
+			web := levels[0].with(`sub_domains: {worker: {hosts: [app.test]},
+  mgt: {hosts: [mgt.test], allow_from: [10.0.0.0/8]}}`)
 			services := "defaults: " + levels[2].with() + ", app: " + levels[1].with("domains: {web: "+web+"}")
 			c := start(t, plan{services: services}).dial()
 			for i := range 2 * 7 * 4 {
-				method, path := []string{"GET", "PUT"}[i%2], []string{"/", "/a", "/a/x", "/a/b", "/a/b/c", "/a/b/c/d", "/c"}[i/2%7]
+				method := []string{"GET", "PUT"}[i%2]
+				path := []string{"/", "/a", "/a/x", "/a/b", "/a/b/c", "/a/b/c/d", "/c"}[i/2%7]
 				user, hasCookie := []string{"", "ann", "ann", "bob"}[i/14], i/14 > 1
 				request, want := method+" app.test"+path, http.StatusOK
 				if user != "" {
@@ -174,6 +178,8 @@ func TestInheritedGuards(t *testing.T) {
 		big   = `limits: {body: 1GiB}`
 		admin = `{path_prefix: /admin, basic_auth: users}, `
 		paid  = `{path_prefix: /export, plans: [gold]}, {path_prefix: /export, respond: 402}, `
+
+		byQuery = `{query_params: {p: '1'}, basic_auth: off}, {basic_auth: users}, {path: /a/b, ` + big + `}`
 	)
 	for _, c := range [][3]string{ // rules, request, status
 		{admin + `{path_prefix: /admin/up, ` + big + `}`, "acme.app.test/ADMIN//up", "401"},
@@ -187,8 +193,8 @@ func TestInheritedGuards(t *testing.T) {
 		{`{path_prefix: /a, respond: 403}, {path: /a/b, redirect_to: /c}`, "acme.app.test/a/b", "302"},
 		{`{respond: 403}, {path_prefix: /a, respond: 200}, {path: /a/b, ` + big + `}`, "acme.app.test/a/b", "403"},
 
-		{`{path_prefix: /a, query_params: {p: '1'}, basic_auth: off}, {basic_auth: users}, {path: /a/b, ` + big + `}`, "acme.app.test/a/b?p=1", "200"},
-		{`{path_prefix: /a, query_params: {p: '1'}, basic_auth: off}, {basic_auth: users}, {path: /a/b, ` + big + `}`, "acme.app.test/a/b?p=1&p=2", "400"},
+		{byQuery, "acme.app.test/a/b?p=1", "200"},
+		{byQuery, "acme.app.test/a/b?p=1&p=2", "400"},
 
 		{paid + `{path_prefix: /export/big, ` + big + `}`, "acme.app.test/export/big", "200"},
 		{paid + `{path_prefix: /export/big, ` + big + `}`, "bolt.app.test/export/big", "402"},
@@ -197,8 +203,10 @@ func TestInheritedGuards(t *testing.T) {
 
 		{`{path_prefix: /a, domain: sec}, {path: /a/b, ` + big + `}`, "acme.app.test/a/b", "401"},
 		{`{path_prefix: /a, domain: sec}, {path: /a/b, domain: web}`, "acme.app.test/a/b", "200"},
-		{`{path_prefix: /old, url_rewrite: {replace_prefix_match: /}}, ` + admin + `{path: /admin/up, ` + big + `}`, "acme.app.test/old/admin/up", "404"},
-		{`{basic_auth: users}, {path: /to, basic_auth: off, url_rewrite: {replace_full_path: /up}}, {path: /up, ` + big + `}`, "acme.app.test/to", "200"},
+		{`{path_prefix: /old, url_rewrite: {replace_prefix_match: /}}, ` + admin + `{path: /admin/up, ` + big + `}`,
+			"acme.app.test/old/admin/up", "404"},
+		{`{basic_auth: users}, {path: /to, basic_auth: off, url_rewrite: {replace_full_path: /up}}, {path: /up, ` + big + `}`,
+			"acme.app.test/to", "200"},
 	} {
 		t.Run(c[0], func(t *testing.T) {
 			start(t, plan{
@@ -214,8 +222,8 @@ func TestInheritedGuards(t *testing.T) {
 // TestUnguardedRouteIsNotInherited: a split or a sub-domain that keeps nobody out is a setting like any other.
 func TestUnguardedRouteIsNotInherited(t *testing.T) {
 	t.Parallel()
-	s := start(t, plan{services: `app: {hosts: [app.test], allow_from: [127.0.0.0/8], domains: {web: {}, new: {tenant_range: none}},
-  rules: [{domain: new}, {path: /up, limits: {body: 1GiB}}]}`})
+	s := start(t, plan{services: `app: {hosts: [app.test], allow_from: [127.0.0.0/8],
+  domains: {web: {}, new: {tenant_range: none}}, rules: [{domain: new}, {path: /up, limits: {body: 1GiB}}]}`})
 	s.want("GET app.test/", "X-Member: new")
 	s.want("GET app.test/up", "X-Member: web")
 }

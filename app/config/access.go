@@ -97,7 +97,7 @@ func (d *decoder) checkAccess(order []*filter.Rule, users []*clusterAt, ways map
 		r, w := own.Rule, cmp.Or(ways[own.Rule], &way{})
 		if own.responds = own.alwaysResponds(users); !own.responds && r.Inherited == 0 {
 			keys := d.warnOfDetours(own, w, refuses)
-			for _, key := range append(keys, d.warnOfOtherRoute(own, routes, ways, users)...) {
+			for _, key := range append(keys, d.warnOfOtherRoute(own, ways[r], routes, users)...) {
 				access.Openings = append(access.Openings, ruleKey(r, key))
 			}
 		}
@@ -171,15 +171,16 @@ func (d *decoder) warnOfDetours(r *rulePaths, w *way, refuses bool) (keys []stri
 }
 
 // warnOfOtherRoute returns the key by which a rule names a third place for requests that a wider rule leads to a guard.
-func (d *decoder) warnOfOtherRoute(r *rulePaths, routes map[*way]*guards, ways map[*filter.Rule]*way, users []*clusterAt) []string {
-	if ways[r.Rule] == nil {
+func (d *decoder) warnOfOtherRoute(r *rulePaths, own *way, routes map[*way]*guards, users []*clusterAt) []string {
+	if own == nil {
 		return nil
 	}
 	var first *yaml.Node
 	var key string
 	for w, later := range routes {
 		guard := later.overlapping(r)
-		if w == ways[r.Rule] || guard == nil || guard.Gives()&filter.ByRoute&^r.Gives() != 0 || leadsAsMeant(r.whole, guard, ways[r.Rule], w, users) {
+		isInherited := guard != nil && guard.Gives()&filter.ByRoute&^r.Gives() != 0
+		if w == own || guard == nil || isInherited || leadsAsMeant(r.whole, guard, own, w, users) {
 			continue
 		}
 		if at := d.at(guard); first == nil || cmp.Or(at.Line-first.Line, at.Column-first.Column) < 0 {
@@ -191,8 +192,8 @@ func (d *decoder) warnOfOtherRoute(r *rulePaths, routes map[*way]*guards, ways m
 	if first == nil {
 		return nil
 	}
-	d.warn(d.at(r.Rule), fmt.Sprintf("these requests do not get the %s of the rule at line %d column %d, which keeps clients out",
-		key, first.Line, first.Column), "that one, or the usual one if that is meant")
+	const text = "these requests do not get the %s of the rule at line %d column %d, which keeps clients out"
+	d.warn(d.at(r.Rule), fmt.Sprintf(text, key, first.Line, first.Column), "that one, or the usual one if that is meant")
 	return []string{key}
 }
 

@@ -143,7 +143,9 @@ func (a *RuleAccess) WithPathsOf(old *RuleAccess) *RuleAccess {
 		if path := withOtherLastSlash(r.Match.Path); r.IgnoresCase() && unnamed["="+strings.ToLower(path)] {
 			other := *r.Rule
 			other.Match.Path = path
-			more.order = append(more.order, &rulePaths{Rule: &other, whole: r.whole, responds: r.responds, guardKeys: r.guardKeys})
+			twin := *r
+			twin.Rule, twin.compiled = &other, nil
+			more.order = append(more.order, &twin)
 			for _, k := range a.Guards {
 				if k == ruleKey(r.Rule, k.Key) {
 					more.Guards = append(more.Guards, ruleKey(&other, k.Key))

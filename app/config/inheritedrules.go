@@ -103,10 +103,10 @@ func guardsOfRule(list filter.Rules, i int, kinds filter.Kinds, users, service [
 	return filter.Rule{Match: r.Match}.With(r, kinds)
 }
 
-// isTargetOf reports whether the route of a rule can mean a cluster.
+// isTargetOf reports whether a rule with a domain or sub-domain can mean the cluster.
 func (c *clusterAt) isTargetOf(r *filter.Rule) bool {
 	split, sub := r.Route.Portions(), r.Route.SubDomain
-	return (split != nil || sub != "") && (split == nil || split.Has(c.Key.Domain)) && (sub == "" || sub == c.Key.SubDomain)
+	return (split == nil || split.Has(c.Key.Domain)) && (sub == "" || sub == c.Key.SubDomain)
 }
 
 func mayLeadToGuard(r *filter.Rule, service []*clusterAt) bool {
@@ -129,7 +129,8 @@ func canFollow(r *filter.Rule, users, service []*clusterAt) bool {
 			return false
 		}
 	}
-	return r.Route.Portions() != nil || !slices.ContainsFunc(users, func(c *clusterAt) bool { return !has[c.Key.Domain] })
+	lacksIt := func(c *clusterAt) bool { return !has[c.Key.Domain] }
+	return r.Route.Portions() != nil || !slices.ContainsFunc(users, lacksIt)
 }
 
 // checkInheritedRule refuses settings in a rule with the key inherited, because no request would get them.

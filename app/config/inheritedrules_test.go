@@ -73,7 +73,8 @@ func TestInheritedRuleHasOnlyGuards(t *testing.T) {
 }
 
 func TestOwnUsersReplaceInheritedOnes(t *testing.T) {
-	c, err := parseBelow("", "basic_auth: {users: ['a:{SHA}x']}, domains: {d: {basic_auth: {realm: r}}, e: {hosts: [e.test], basic_auth: file}}")
+	c, err := parseBelow("", `basic_auth: {users: ['a:{SHA}x']},
+    domains: {d: {basic_auth: {realm: r}}, e: {hosts: [e.test], basic_auth: file}}`)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -241,7 +241,7 @@ func (all *entrances) missedKeys(d door, public string, g *guardedPath) (taken d
 	if isSame || all.at(d.name, public) != d.entrance { // checkAccess and checkHostAccess judge the first
 		return d, nil
 	}
-	rule, whole := d.rules.find(public, d.rule, g.rule)
+	rule, _ := d.rules.find(public, d.rule, g.rule)
 	taken = door{d.entrance, rule}
 	if path, ok := taken.forMember(public); !ok || path != g.path || taken.rule.responds {
 		return taken, nil
@@ -250,7 +250,7 @@ func (all *entrances) missedKeys(d door, public string, g *guardedPath) (taken d
 	for _, pool := range all.reachOf(d).common(g.members) {
 		if to := members.clusters[pool]; to != nil && !seen[all.protection(to)] {
 			seen[all.protection(to)] = true
-			missed = append(missed, all.missedAt(to, taken, whole, public, g)...)
+			missed = append(missed, all.missedAt(to, taken, public, g)...)
 		}
 	}
 	return taken, missed
@@ -265,8 +265,9 @@ func (all *entrances) protection(c *balancer.ClusterConfig) string {
 	return all.protections[c]
 }
 
-// missedAt is missedKeys for one cluster behind the door. whole is its rule with the guards that the path inherits.
-func (all *entrances) missedAt(to *balancer.ClusterConfig, d door, whole *filter.Rule, public string, g *guardedPath) []string {
+// missedAt is missedKeys for one cluster behind the door.
+func (all *entrances) missedAt(to *balancer.ClusterConfig, d door, public string, g *guardedPath) []string {
+	_, whole := d.rules.find(public, d.rule, g.rule)
 	if whole.LeadsToGuard && !d.rule.LeadsToGuard { // the rule that leads there is a door too
 		return nil
 	}
@@ -279,7 +280,8 @@ func (all *entrances) missedAt(to *balancer.ClusterConfig, d door, whole *filter
 		if e := all.at(d.name, g.path); e != nil && g.rule.isNone && e.pattern == g.pattern {
 			return nil
 		}
-		if r, _ := d.rules.find(g.path, g.rule, g.rule); r.guardKeys != nil && !r.paths().Match([]byte(public)) && d.rule.Route.Portions() == nil && d.rule.Route.SubDomain == "" {
+		r, _ := d.rules.find(g.path, g.rule, g.rule)
+		if r.guardKeys != nil && !r.paths().Match([]byte(public)) && d.rule.Gives()&filter.ByRoute == 0 {
 			has = append(has, slices.DeleteFunc(slices.Clone(r.guardKeys), func(key string) bool { return switchesOff(&d.rule.Filters, key) })...)
 			return slices.DeleteFunc(slices.Clone(g.keys), func(key string) bool { return slices.Contains(has, key) || slices.Contains(has, "respond") })
 		}
@@ -366,7 +368,8 @@ func (d *decoder) checkSideDoors(c *Config, clusters []clusterAt) {
 	}
 	for _, s := range all.sideDoors(all.guardedPaths()) {
 		cl, none := byKey[s.clusters[0].Key], noValueOf(s.key)
-		if mentions(&s.rule.whole.Filters, s.key) || !slices.Contains(cl.guardKeys(), s.key) && d.clusterMentions(cl, s.key) {
+		isLifted := !slices.Contains(cl.guardKeys(), s.key) && d.clusterMentions(cl, s.key)
+		if isLifted || mentions(&s.rule.whole.Filters, s.key) {
 			continue
 		}
 		at, owner, place := d.at(&cl.Hosts[slices.Index(cl.Hosts, s.pattern)]), quote(s.guard.pattern), "beside these hosts"

@@ -26,7 +26,8 @@ func newRuleFinder(a *RuleAccess) *ruleFinder {
 		if r.guardKeys != nil && (!r.hasOnlyFolder() || r.Match.Folder() != "") { // other rules are the exceptions of one for all
 			f.guards = append(f.guards, r)
 		}
-		if !r.responds && r.Inherited == 0 && (r.isNone || r.Filters.URLRewrite != nil || slices.Contains(r.Filters.Off, "url_rewrite") || r.Route.Portions() != nil || r.Route.SubDomain != "") {
+		hasOwnPath := r.Filters.URLRewrite != nil || slices.Contains(r.Filters.Off, "url_rewrite")
+		if !r.responds && r.Inherited == 0 && (r.isNone || hasOwnPath || r.Gives()&filter.ByRoute != 0) {
 			f.doors = append(f.doors, r)
 		}
 	}
@@ -45,7 +46,8 @@ func (f *ruleFinder) find(path string, a, b *rulePaths) (_ *rulePaths, whole *fi
 	for _, key := range append(foldersOf(lower), "="+lower) {
 		for _, r := range f.byPath[key] {
 			m := others(r)
-			if (m.Compare(&filter.Match{}) == 0 || reflect.DeepEqual(m, others(a)) || reflect.DeepEqual(m, others(b))) && r.hasPath(path) {
+			isMet := m.Compare(&filter.Match{}) == 0 || reflect.DeepEqual(m, others(a)) || reflect.DeepEqual(m, others(b))
+			if isMet && r.hasPath(path) {
 				matching = append(matching, r)
 			}
 		}

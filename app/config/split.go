@@ -99,7 +99,8 @@ func (d *detour) othersText() string {
 	return ""
 }
 
-// check checks the domains and sub-domains of a list of rules, which the users have. It sets Restricted and LeadsToGuard.
+// check checks the domains and sub-domains of a list of rules, which the users have.
+// It sets Restricted and LeadsToGuard.
 func (w *ruleWays) check(rules filter.Rules, users []*clusterAt) map[*filter.Rule]*way {
 	ways, known := map[*filter.Rule]*way{}, map[string]*way{}
 	byDomain := map[string][]*clusterAt{}

@@ -20,7 +20,8 @@ import (
 //   - also:"no host" says that the settings of services.defaults apply to requests that no host matches.
 type Config struct {
 	// other settings for some requests of a host, by path, method, header or query, see [rules](routing.md#rules); a lower
-	// level replaces the list, apart from its [guards](routing.md#guards), and `off` ends these too. A guard knows the usual ways in which members read a path, parameter or header, but not all, and reads no body, so
+	// level replaces the list, apart from its [guards](routing.md#guards), and `off` ends these too.
+	// A guard knows the usual ways in which members read a path, parameter or header, but not all, and reads no body, so
 	// keep your application's own checks. With Fastify 4, use 4.26 or later and set `useSemicolonDelimiter: false`, or a `;` passes the guards of host patterns and those that a parameter lifts,
 	// and hides the parameter of a rewrite. A `;` before the last segment gets 400 if the rule lifts or replaces a login, and the path up to it has another rule. `jetway check` does not warn if a rule hides the limits of another, has a `tenant_burst` without a rate, or has
 	// timeouts beyond `total`. `jetway explain` shows no timeouts or retries, and names the service for a limit of its sub-domain

@@ -115,7 +115,8 @@ func (r Rule) With(from *Rule, kinds Kinds) *Rule {
 	return &r
 }
 
-// Inheritable returns those of the kinds that a narrower rule takes over. A route that guards nothing only ends the search.
+// Inheritable returns those of the kinds that a narrower rule takes over.
+// A route that guards nothing only ends the search.
 func (r *Rule) Inheritable(kinds Kinds) Kinds {
 	return kinds & r.Gives() &^ ByRoute.when(!r.LeadsToGuard)
 }
@@ -175,7 +176,8 @@ func (index *ruleIndex) prepareHeritage(empty *Chain) {
 	index.none.heirs = new(heirs)
 }
 
-// inherit completes the most specific rule of a request with the guards of the others that match. Both rules can be nil.
+// inherit completes the most specific rule of a request with the guards of the others that match.
+// Both rules can be nil.
 func (index *ruleIndex) inherit(x *Exchange, winner *rule, path []byte) *rule {
 	if index.gives == 0 {
 		return winner

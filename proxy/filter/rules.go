@@ -27,7 +27,8 @@ type Rule struct {
 	Match   Match         `key:",inline"`
 	Route   balancer.Rule `key:",inline"`
 	Filters Config        `key:",inline"`
-	// `jetway check --print` writes this for the [guards](routing.md#guards) of a rule that stands this many lists higher up
+	// `jetway check --print` writes this for the [guards](routing.md#guards) of a rule
+	// that stands this many lists higher up
 	Inherited int `key:"inherited,optional" max:"3"`
 
 	Restricted   bool   // not all clients may use its domain or sub-domain, or it has another login
@@ -249,7 +250,8 @@ func (r *rule) hasPath(path []byte) bool {
 	return string(path) == want || r.protects && bytes.EqualFold(path, []byte(want))
 }
 
-// matches is meets for the running search. Of a rule that has inherited guards, it asks the rules that have these guards.
+// matches is meets for the running search.
+// Of a rule that has inherited guards, it asks the rules that have these guards.
 func (r *rule) matches(x *Exchange, path []byte) bool {
 	if r.winner == nil {
 		return r.meets(x, path) && !(x.asMember && r.onlyResponds()) &&
