@@ -41,6 +41,13 @@ import (
 	"jetway/test/harness"
 )
 
+const (
+	explainPath   = "/api/v1/explain"
+	loginLinkPath = "/api/v1/login/link"
+	logoutPath    = "/api/v1/logout"
+	usagePath     = "/api/v1/usage"
+)
+
 // fixture is a server with two domains and three members. No service uses one
 // of them.
 type fixture struct {
@@ -115,7 +122,7 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 		Events:     events.NewLog(time.Now()),
 		LogLevel:   func() string { return f.level },
 		SetLogLevel: func(level string) error {
-			if level == "loud" {
+			if level == "loud" || level == "" {
 				return errors.New("no such level")
 			}
 			f.level = level

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
+	"jetway/app/order"
 	"jetway/app/usage"
 	"jetway/balancer"
 	"jetway/internal/value"
@@ -63,8 +63,8 @@ const (
 	adviceRequestsMin = 100
 )
 
-func (s *Server) advice(w http.ResponseWriter, r *http.Request) {
-	sums, missing := s.deps.Usage.Figures(r.Context(), meter.Query{Minutes: meter.HistoryMinutes})
+func (s *Server) advice(c *order.Call, _ *none) (*Advice, error) {
+	sums, missing := s.deps.Usage.Figures(c, meter.Query{Minutes: meter.HistoryMinutes})
 	v := Advice{SchemaVersion, []ServiceAdvice{}, nonNil(missing)}
 	t := s.deps.Router.Table()
 	services, requests, hosts := domainsForAdvice(t), map[string]uint64{}, map[string][]*balancer.Host{}
@@ -95,7 +95,7 @@ func (s *Server) advice(w http.ResponseWriter, r *http.Request) {
 		domains := slices.SortedFunc(maps.Values(services[service]), func(a, b *usage.Domain) int { return strings.Compare(a.Name, b.Name) })
 		v.Services = append(v.Services, s.adviseService(service, domains, requests[service]))
 	}
-	respondJSON(w, http.StatusOK, v)
+	return &v, nil
 }
 
 // domainsForAdvice returns the domains without their load, by service and name.

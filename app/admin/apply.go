@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net/http"
 	"unicode/utf8"
 
@@ -28,8 +29,8 @@ type ConfigTransaction struct {
 var ErrNotPrepared = errors.New("there is no prepared configuration with this id; prepare it again")
 
 const (
-	preparePath       = "/api/v1/config/prepare"
-	configBodySizeMax = 8<<20 + 64<<10 // the largest configuration file, plus the overhead of JSON
+	configSizeMax     = 8 << 20
+	configBodySizeMax = configSizeMax + bodySizeMax // with the overhead of JSON
 
 	// TenantsFileSizeMax is the largest tenants file that a request can contain.
 	TenantsFileSizeMax = 32 << 20
@@ -99,55 +100,42 @@ type OKResponse struct {
 	OK            bool `json:"ok"`
 }
 
-// applyRoutes lists the endpoints that change the configuration file.
-func (s *Server) applyRoutes() []route {
-	return []route{
-		{method: "POST", path: preparePath, summary: "check a configuration file and keep it for a minute; 422 if it is invalid", handle: s.prepareConfig, body: ConfigFile{}, response: PreparedConfig{}},
-		{method: "POST", path: "/api/v1/config/commit", summary: "replace the configuration file with a prepared one and load it", handle: s.commitConfig, body: ApplyStepRequest{}, response: PreparedConfig{}},
-		{method: "POST", path: "/api/v1/config/rollback", summary: "undo a commit of the last ten minutes, or remove a prepared file", handle: s.rollbackConfig, body: ApplyStepRequest{}, response: OKResponse{}},
+// applyOps returns the routes that change the configuration file.
+func (s *Server) applyOps() []*order.Op {
+	return []*order.Op{
+		order.Post("/config/prepare", "check a configuration file and keep it for a minute; 422 if it is invalid",
+			s.prepareConfig).Does(order.LocalChange).WithBodyMax(configBodySizeMax + 3*TenantsFileSizeMax),
+		order.Post("/config/commit", "replace the configuration file with a prepared one and load it",
+			s.commitConfig).Does(order.LocalChange),
+		order.Post("/config/rollback", "undo a commit of the last ten minutes, or remove a prepared file",
+			s.rollbackConfig).Does(order.LocalChange),
 	}
 }
 
-func (s *Server) prepareConfig(w http.ResponseWriter, r *http.Request) {
-	var file ConfigFile
-	r.Body = &configBody{ReadCloser: r.Body}
-	if !decodeBody(w, r, &file) {
-		return
+func (s *Server) prepareConfig(_ *order.Call, in *ConfigFile) (*PreparedConfig, error) {
+	in.Text, in.TenantsText = cmp.Or(in.Text, string(in.Bytes)), cmp.Or(in.TenantsText, string(in.TenantsBytes))
+	if len(in.Text) > configSizeMax || max(len(in.TenantsText), len(in.KeysText)) > TenantsFileSizeMax {
+		return nil, refusal(http.StatusRequestEntityTooLarge, fmt.Errorf("a file is too large; expected at most %d MiB "+
+			"of configuration, and %d MiB each of tenants and keys", configSizeMax>>20, TenantsFileSizeMax>>20))
 	}
-	file.Text, file.TenantsText = cmp.Or(file.Text, string(file.Bytes)), cmp.Or(file.TenantsText, string(file.TenantsBytes))
-	s.respondPrepared(w)(s.deps.ConfigTransaction.Prepare(file))
+	p, err := s.deps.ConfigTransaction.Prepare(*in)
+	p.Warnings = nonNil(p.Warnings)
+	return &p, err
 }
 
-func (s *Server) commitConfig(w http.ResponseWriter, r *http.Request) {
-	var order ApplyStepRequest
-	if !decodeBody(w, r, &order) {
-		return
-	}
-	s.respondPrepared(w)(s.deps.ConfigTransaction.Commit(order))
+func (s *Server) commitConfig(_ *order.Call, in *ApplyStepRequest) (*PreparedConfig, error) {
+	p, err := s.deps.ConfigTransaction.Commit(*in)
+	p.Warnings = nonNil(p.Warnings)
+	return &p, conflictIfNotPrepared(err)
 }
 
-func (s *Server) rollbackConfig(w http.ResponseWriter, r *http.Request) {
-	var order ApplyStepRequest
-	if !decodeBody(w, r, &order) {
-		return
-	}
-	if err := s.deps.ConfigTransaction.Rollback(order.ID); err != nil {
-		s.respondPrepared(w)(PreparedConfig{}, err)
-		return
-	}
-	respondJSON(w, http.StatusOK, OKResponse{SchemaVersion, true})
+func (s *Server) rollbackConfig(_ *order.Call, in *ApplyStepRequest) (*OKResponse, error) {
+	return &OKResponse{OK: true}, conflictIfNotPrepared(s.deps.ConfigTransaction.Rollback(in.ID))
 }
 
-func (s *Server) respondPrepared(w http.ResponseWriter) func(PreparedConfig, error) {
-	return func(p PreparedConfig, err error) {
-		switch {
-		case errors.Is(err, ErrNotPrepared):
-			respondError(w, http.StatusConflict, err.Error())
-		case err != nil:
-			respondFailure(w, order.StatusOf(err), err)
-		default:
-			p.SchemaVersion, p.Warnings = SchemaVersion, nonNil(p.Warnings)
-			respondJSON(w, http.StatusOK, p)
-		}
+func conflictIfNotPrepared(err error) error {
+	if errors.Is(err, ErrNotPrepared) {
+		return refusal(http.StatusConflict, err)
 	}
+	return err
 }

@@ -177,7 +177,7 @@ func (s *Server) awaitsTokens(r *http.Request) bool {
 // stillCounts reports whether the proof of an accepted request would be accepted now.
 func (s *Server) stillCounts(r *http.Request) bool {
 	who, known := s.identify(r)
-	return known && who.allows(s.routeOf(r))
+	return known && who.allows(s.opOf(r))
 }
 
 // provenBody is the body of an operator's request. It fails when the proof has ended, because a client can hold it back until
@@ -195,7 +195,7 @@ func (b provenBody) Read(p []byte) (int, error) {
 	if !b.s.stillCounts(b.r) {
 		return 0, errProofEnded
 	}
-	if b.s.replaced.Err() != nil && !changesNothing(b.r) {
+	if b.s.replaced.Err() != nil && !b.s.changesNothing(b.r) {
 		return 0, order.NotBegun(loop.ErrReplaced)
 	}
 	if b.s.mayBeOutdated(b.r) {

@@ -2,9 +2,9 @@ package admin
 
 import (
 	"fmt"
-	"net/http"
 
 	"jetway/app/autoscale"
+	"jetway/app/order"
 	"jetway/balancer"
 	"jetway/internal/problem"
 )
@@ -16,15 +16,8 @@ type AutoscaleList struct {
 	Decisions     []autoscale.Decision      `json:"decisions"` // newest first
 }
 
-// autoscaleRoutes lists the endpoints for scaling.
-func (s *Server) autoscaleRoutes() []route {
-	return []route{
-		{method: "GET", path: "/api/v1/autoscale", summary: "domains that are scaled automatically, and the latest decisions", handle: s.autoscale, response: AutoscaleList{}},
-	}
-}
-
-func (s *Server) autoscale(w http.ResponseWriter, _ *http.Request) {
-	respondJSON(w, http.StatusOK, AutoscaleList{SchemaVersion, s.deps.Scaler.Status(), nonNil(s.deps.Scaler.Decisions())})
+func (s *Server) autoscale(*order.Call, *none) (*AutoscaleList, error) {
+	return &AutoscaleList{Domains: s.deps.Scaler.Status(), Decisions: nonNil(s.deps.Scaler.Decisions())}, nil
 }
 
 // scalingAlarms returns a problem for each domain that cannot start members. A failed start is a warning until scaling pauses.

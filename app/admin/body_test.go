@@ -23,10 +23,10 @@ type wallInput struct {
 	Rooms []string      `query:"rooms" json:",omitempty"`
 	Tags  *[]string     `body:"tags" json:",omitempty"`
 	Doors []struct {
-		Name  order.Line     `json:"name"`
-		Sizes map[string]int `json:"sizes"`
-		Locks *int           `json:"locks,omitempty"`
-		Sign  *string        `json:"sign,omitempty"`
+		Name  order.Line       `json:"name"`
+		Sizes map[string]int64 `json:"sizes"`
+		Locks *int             `json:"locks,omitempty"`
+		Sign  *string          `json:"sign,omitempty"`
 	} `body:"doors" json:",omitempty"`
 }
 
@@ -79,7 +79,7 @@ func TestJSONBodies(t *testing.T) {
 	f(patch, `{"wet":false}`, 201, `{"Wet":false}`)
 	f(patch+"?color=", `{"tags":[]}`, 201, `{"Color":"","Tags":[]}`)
 	f("DELETE /walls/n", `{"doors":[{"name":"a:\"}","sizes":{"x":1}},{}]}`, 201, `{"Doors":[{"name":"a:\"}","sizes":{"x":1}},{"name":"","sizes":null}]}`)
-	f(patch, `{"doors":[{"sizes":{"x":null,"y":0},"locks":null},{"locks":"","sign":""},{"locks":0}]}`, 201,
+	f(patch, `{"doors":[{"sizes":{"x":null,"y":0},"locks":null},{"sign":""},{"locks":0}]}`, 201,
 		`{"Doors":[{"name":"","sizes":{"y":0}},{"name":"","sizes":null,"sign":""},{"name":"","sizes":null,"locks":0}]}`)
 	f(patch+"?color=a", `{"color":"a"}`, 422, "color")
 	f(patch+"?tags=a", ``, 422, "tags")
@@ -87,6 +87,7 @@ func TestJSONBodies(t *testing.T) {
 		`{"Color":"a"}`: "Color", `{"wall":"s"}`: "wall", `{"color":"a","\u0063olor":"a"}`: "color", `{"color":1}`: "color", "{\"color\":\"\xff\"}": "color",
 		`{"color":"\ud800"}`: "color", `{"color":"\ud800\u0041"}`: "color", `{"coats":"2"}`: "coats", `{"coats":1.5}`: "coats", `{"coats":4}`: "coats", `{"dry":5}`: "dry",
 		`{"rooms":["a,b"]}`: "rooms[0]", `{"tags":["a",null]}`: "tags[1]", `{"tags":"a"}`: "tags", `{"doors":[{"Name":"a"}]}`: "doors[0].Name",
+		`{"doors":[{"locks":""}]}`:    "doors[0].locks",
 		`{"doors":[{"name":"a\nb"}]}`: "doors[0].name", `{"doors":[{"sizes":{"x":1,"x":1}}]}`: "doors[0].sizes.x", `{"doors":[{"sizes":{"x":true}}]}`: "doors[0].sizes.x",
 	} {
 		f(patch, body, 422, field)
@@ -104,8 +105,9 @@ func TestJSONBodies(t *testing.T) {
 	f("PUT /walls/n", large, 201, `{}`)
 	f("POST /members/w2/eject", `{"for":"never"}`, 422, "for")
 	for body, field := range map[string]string{`{"level":"info","level":"warn"}`: "level", `{"level":1}`: "level", `{"levl":"info"}`: "levl", "{\"level\":\"\xff\"}": "level"} {
-		f("POST /log-level", body, 400, field)
+		f("POST /log-level", body, 422, field)
 	}
+	f("POST /sessions/count", `{"groups": [{}, {"members": [true]}]}`, 422, "groups[1].members[0]")
 	f("GET /tenants", `{"top":"all"}`, 422, "top")
 	f("GET /usage?tenant=a%", "", 422, "tenant")
 	f("GET /usage?x=1;tenant=a", "", 422, "tenant")
@@ -155,14 +157,5 @@ func TestEmptyChoice(t *testing.T) {
 	f("/blocks", `{"address":"192.0.2.1","tenant":null}`, `"count": 1`)
 	if w := s.do(request("DELETE", "/api/v1/tenants/acme?id=")); !strings.Contains(w.Body.String(), `"field": "id"`) {
 		t.Errorf("a deletion with an empty ID: %d %s", w.Code, w.Body)
-	}
-}
-
-func TestFieldOfWrongElement(t *testing.T) {
-	var into struct {
-		Groups []struct{ Names []string }
-	}
-	if got := wrongField(json.Unmarshal([]byte(`{"groups": [{}, {"names": [true]}]}`), &into)); got != "groups[1].names[0]" {
-		t.Error(got)
 	}
 }

@@ -1,8 +1,7 @@
 package admin
 
 import (
-	"net/http"
-
+	"jetway/app/order"
 	"jetway/proxy/cache"
 )
 
@@ -16,17 +15,11 @@ type CacheView struct {
 	Requests      map[string]uint64 `json:"requests"` // by result, since the start
 }
 
-func (s *Server) cacheRoutes() []route {
-	return []route{
-		{method: "GET", path: "/api/v1/cache", summary: "use of the cache", handle: s.cache, response: CacheView{}},
-	}
-}
-
-func (s *Server) cache(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) cache(*order.Call, *none) (*CacheView, error) {
 	stats := s.deps.CacheStats()
 	v := CacheView{SchemaVersion, stats.Size, stats.Bytes, stats.Entries, stats.Evictions, map[string]uint64{}}
 	for result, n := range stats.Results {
 		v.Requests[cache.Result(result).String()] = n
 	}
-	respondJSON(w, http.StatusOK, v)
+	return &v, nil
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -26,47 +27,60 @@ type Certificates struct {
 	Confirm func(ctx context.Context, host string) store.Round
 }
 
-// certificateRoutes lists the endpoints for certificates. Hosts can belong to tenants,
-// so they are only for operators.
-func (s *Server) certificateRoutes() []route {
-	renew := func(_ context.Context, host string) error { return s.deps.Certificates.Renew(host) }
-	revoke := func(ctx context.Context, host string) error { return s.deps.Certificates.Revoke(ctx, host) }
-	return []route{
-		{method: "GET", path: "/api/v1/certificates", summary: "all certificates: source, state, when they expire, and the last error", handle: s.certificates, response: CertificateList{}},
-		{method: "POST", path: "/api/v1/certificates/{host}/renew", summary: "order a new certificate for a host now", handle: s.changeCertificate(renew), response: CertificateList{}},
-		{method: "POST", path: "/api/v1/certificates/{host}/revoke", summary: "revoke the certificate of a host, and order a new one", handle: s.changeCertificate(revoke), response: CertificateList{}},
+// certificateOps returns the routes for certificates. Hosts can belong to tenants, so they are only for operators.
+func (s *Server) certificateOps() []*order.Op {
+	return []*order.Op{
+		order.Get("/certificates", "all certificates: source, state, when they expire, and the last error", s.certificates),
+		order.Post("/certificates/{host}/renew", "order a new certificate for a host now", s.renewCertificate).
+			OncePerKey(),
+		order.Post("/certificates/{host}/revoke", "revoke the certificate of a host, and order a new one",
+			s.revokeCertificate).OncePerKey(),
 	}
 }
 
-func (s *Server) certificates(w http.ResponseWriter, _ *http.Request) {
-	respondJSON(w, http.StatusOK, CertificateList{order.Head{SchemaVersion: SchemaVersion}, nonNil(s.deps.Certificates.List())})
+func (s *Server) certificates(*order.Call, *none) (*CertificateList, error) {
+	return &CertificateList{Certificates: nonNil(s.deps.Certificates.List())}, nil
 }
 
-// changeCertificate returns a handler that calls change and responds with the
-// certificate of the host.
-func (s *Server) changeCertificate(change func(ctx context.Context, host string) error) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		host := strings.ToLower(r.PathValue("host"))
-		err := change(r.Context(), host)
-		switch {
-		case errors.Is(err, certificate.ErrNotOrdered):
-			respondError(w, http.StatusNotFound, err.Error()+"; jetway certificates lists all hosts")
-			return
-		case err != nil:
-			respondError(w, http.StatusUnprocessableEntity, err.Error())
-			return
-		}
-		v := CertificateList{Certificates: []certificate.Status{}}
-		for _, c := range s.deps.Certificates.List() {
-			if len(c.Hosts) == 1 && c.Hosts[0] == host {
-				v.Certificates = append(v.Certificates, c)
-			}
-		}
-		round := s.deps.Certificates.Confirm(r.Context(), host)
-		v.Head = order.Head{SchemaVersion: SchemaVersion, Notes: round.Notes(), Lacking: round.Lacking(), NotInDatabase: round.NotInDatabase != ""}
-		if len(v.Lacking) > 0 && strings.HasSuffix(r.URL.Path, "/revoke") {
-			v.Notes = append(v.Notes, "repeat this when all load balancers are back, because they can have a later certificate")
-		}
-		respondJSON(w, http.StatusOK, v)
+type ofHost struct {
+	Host string `path:"host"`
+}
+
+func (s *Server) renewCertificate(c *order.Call, in *ofHost) (*CertificateList, error) {
+	host := strings.ToLower(in.Host)
+	if err := s.deps.Certificates.Renew(host); err != nil {
+		return nil, certificateRefusal(err)
 	}
+	v := s.certificatesOf(host)
+	c.NoteRound(s.deps.Certificates.Confirm(c, host))
+	return v, nil
+}
+
+func (s *Server) revokeCertificate(c *order.Call, in *ofHost) (*CertificateList, error) {
+	host := strings.ToLower(in.Host)
+	if err := s.deps.Certificates.Revoke(c, host); err != nil {
+		return nil, certificateRefusal(err)
+	}
+	v, round := s.certificatesOf(host), s.deps.Certificates.Confirm(c, host)
+	if c.NoteRound(round); len(round.Lacking()) > 0 {
+		c.Note("repeat this when all load balancers are back, because they can have a later certificate")
+	}
+	return v, nil
+}
+
+func certificateRefusal(err error) error {
+	if errors.Is(err, certificate.ErrNotOrdered) {
+		return refusal(http.StatusNotFound, fmt.Errorf("%w; jetway certificates lists all hosts", err))
+	}
+	return err
+}
+
+func (s *Server) certificatesOf(host string) *CertificateList {
+	v := &CertificateList{Certificates: []certificate.Status{}}
+	for _, c := range s.deps.Certificates.List() {
+		if len(c.Hosts) == 1 && c.Hosts[0] == host {
+			v.Certificates = append(v.Certificates, c)
+		}
+	}
+	return v
 }

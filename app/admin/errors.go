@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"net/http"
+	"strings"
 
 	"jetway/app/order"
 	"jetway/internal/problem"
@@ -15,6 +16,14 @@ type ErrorResponse struct {
 	Error         string       `json:"error"`           // for people; the words can change
 	Code          problem.Code `json:"code"`            // for programs
 	Field         string       `json:"field,omitempty"` // the parameter or field that is wrong
+}
+
+// refusal gives an error another status than 422. It returns nil for nil.
+func refusal(status int, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &order.Refusal{Status: status, Err: err}
 }
 
 // respondRefusal sends an error of package order.
@@ -30,7 +39,10 @@ func respondFailure(w http.ResponseWriter, status int, err error) {
 	if status == http.StatusServiceUnavailable && w.Header().Get("Retry-After") == "" {
 		w.Header().Set("Retry-After", "1")
 	}
-	respondJSON(w, status, ErrorResponse{SchemaVersion, err.Error(), cmp.Or(problem.CodeOf(err), codeOfStatus(status)), order.FieldOf(err)})
+	code := cmp.Or(problem.CodeOf(err), codeOfStatus(status))
+	w.Header().Set("Content-Type", jsonType)
+	w.WriteHeader(status)
+	w.Write(encode(ErrorResponse{SchemaVersion, err.Error(), code, order.FieldOf(err)})) // it fails if the client has left
 }
 
 func codeOfStatus(status int) problem.Code {
@@ -59,4 +71,15 @@ func codeOfStatus(status int) problem.Code {
 		return problem.Unavailable
 	}
 	return problem.InternalError
+}
+
+// quote returns s in quotes. It replaces control characters, because the text
+// may be shown in a terminal.
+func quote(s string) string {
+	return `"` + strings.Map(func(r rune) rune {
+		if r < ' ' || r == '"' || r > '~' {
+			return '?'
+		}
+		return r
+	}, s[:min(len(s), 300)]) + `"`
 }

@@ -165,31 +165,8 @@ type ExplainedChoice struct {
 	PossibleMembers []string `json:"among,omitempty"` // possible members
 }
 
-func (s *Server) explain(w http.ResponseWriter, r *http.Request) {
-	q, ok := decodeExplainRequest(w, r)
-	if !ok {
-		return
-	}
-	e, err := s.deps.Explain(q)
-	if err != nil {
-		respondError(w, http.StatusBadRequest, err.Error())
-		return
-	}
-	e.SchemaVersion, e.Candidates = SchemaVersion, nonNil(e.Candidates)
-	respondJSON(w, http.StatusOK, e)
-}
-
-// decodeExplainRequest decodes the body of r. If it returns false, it has sent
-// an error response.
-func decodeExplainRequest(w http.ResponseWriter, r *http.Request) (q ExplainRequest, ok bool) {
-	ok = decodeBody(w, r, &q) // a separate statement, because the order of evaluation in a return statement is not defined
-	return q, ok
-}
-
-// knownTenants returns all known tenants as a tenants file.
-func (s *Server) knownTenants(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "text/csv; charset=utf-8")
-	if err := s.deps.WriteKnownTenants(w); err != nil {
-		panic(http.ErrAbortHandler) // cuts the response off, so that it is not taken for the complete list
-	}
+func (s *Server) explain(_ *order.Call, in *ExplainRequest) (*Explanation, error) {
+	e, err := s.deps.Explain(*in)
+	e.Candidates = nonNil(e.Candidates)
+	return &e, refusal(http.StatusBadRequest, err)
 }

@@ -7,14 +7,12 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"jetway/app/order"
 	"jetway/app/usage"
 	"jetway/internal/problem"
-	"jetway/internal/value"
 	"jetway/tenant"
 	"jetway/tenant/meter"
 )
@@ -117,44 +115,30 @@ func rankBy(order string) func(*meter.Figures) uint64 {
 	}[order]
 }
 
-// figureRoutes lists the endpoints for what tenants use.
-func (s *Server) figureRoutes() []route {
-	return []route{
-		{method: "GET", path: "/api/v1/figures", forTenants: true, summary: "the tenants with most requests, errors, time or bytes, on all load balancers", handle: s.ranking, response: TenantRanking{},
-			query: []parameter{order.QueryParam[string]("by", RankOrders+"; default requests"), order.QueryParam[int]("top", "number of tenants; default 20"), order.QueryParam[int]("minutes", "how far back, from 1 to 60; default 60"),
-				order.QueryParam[string]("match", "only tenants whose name contains this"), order.QueryParam[string]("service", "only this service"),
-				order.QueryParam[string]("tenants", "only these tenants, with commas between them")}},
-		{method: "GET", path: usagePath, forTenants: true, forOneTenant: s.ownUsage, summary: "what each tenant has used of each service, on all load balancers", handle: s.usage, response: UsageReport{},
-			query: []parameter{order.QueryParam[string]("from", "a month, a day or a time; default: this month"), order.QueryParam[string]("to", "a month or a day, which is included, or a time; default: now"),
-				order.QueryParam[string]("tenant", "only this tenant; empty: all"), order.QueryParam[bool]("records", "also return the records")}},
-		{method: "GET", path: "/api/v1/advice", summary: "which tenants use how much of which domain, and moves that would even it out", handle: s.advice, response: Advice{}},
+// figureOps returns the routes for what tenants use.
+func (s *Server) figureOps() []*order.Op {
+	return []*order.Op{
+		order.Get("/figures", "the tenants with most requests, errors, time or bytes, on all load balancers", s.ranking).
+			ForTenants().Does(order.SlowRead),
+		order.Get("/usage", "what each tenant has used of each service, on all load balancers", s.usage).
+			For(order.SignUpCode | order.OneTenant).Does(order.SlowRead),
+		order.Get("/advice", "which tenants use how much of which domain, and moves that would even it out", s.advice).
+			Does(order.SlowRead),
 	}
 }
 
-// numberParameter returns a parameter of the query. If ok is false, it has sent an error response.
-func numberParameter(w http.ResponseWriter, r *http.Request, name string, missing, least, most int) (n int, ok bool) {
-	text := r.URL.Query().Get(name)
-	n, err := strconv.Atoi(cmp.Or(text, strconv.Itoa(missing)))
-	if ok = err == nil && n >= least && n <= most; !ok {
-		respondError(w, http.StatusBadRequest, fmt.Sprintf("parameter %q is %s; expected a number from %d to %d", name, quote(text), least, most))
-	}
-	return n, ok
-}
-
-func (s *Server) ranking(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	v := TenantRanking{SchemaVersion: SchemaVersion, By: cmp.Or(query.Get("by"), "requests"), Tenants: []RankedTenant{}}
+func (s *Server) ranking(c *order.Call, in *struct {
+	By      string `query:"by" default:"requests" doc:"requests, errors, latency, time or bytes"`
+	Top     int    `query:"top" default:"20" max:"1000000" doc:"number of tenants"`
+	Minutes int    `query:"minutes" default:"60" min:"1" max:"60" doc:"how far back"`
+	Match   string `query:"match" doc:"only tenants whose name contains this"`
+	Service string `query:"service" doc:"only this service"`
+	Tenants string `query:"tenants" doc:"only these tenants, with commas between them"`
+}) (*TenantRanking, error) {
+	v := TenantRanking{By: in.By, Minutes: in.Minutes, Tenants: []RankedTenant{}}
 	value := rankBy(v.By)
 	if value == nil {
-		respondError(w, http.StatusBadRequest, `parameter "by" is `+quote(v.By)+"; expected "+RankOrders)
-		return
-	}
-	top, ok := numberParameter(w, r, "top", 20, 0, 1_000_000)
-	if ok {
-		v.Minutes, ok = numberParameter(w, r, "minutes", meter.HistoryMinutes, 1, meter.HistoryMinutes)
-	}
-	if !ok {
-		return
+		return nil, refusal(http.StatusBadRequest, fmt.Errorf(`parameter "by" is %s; expected %s`, quote(v.By), RankOrders))
 	}
 	type ranked struct {
 		name  string
@@ -162,11 +146,11 @@ func (s *Server) ranking(w http.ResponseWriter, r *http.Request) {
 		meter.Figures
 	}
 	all := map[string]*ranked{"": {}}
-	q := meter.Query{Minutes: v.Minutes, Match: strings.ToLower(query.Get("match")), Service: query.Get("service")}
-	if names := strings.ToLower(query.Get("tenants")); names != "" {
+	q := meter.Query{Minutes: v.Minutes, Match: strings.ToLower(in.Match), Service: in.Service}
+	if names := strings.ToLower(in.Tenants); names != "" {
 		q.Tenants = strings.Split(names, ",")
 	}
-	v.Missing = nonNil(s.deps.Usage.Rows(r.Context(), q, func(row *meter.Row) {
+	v.Missing = nonNil(s.deps.Usage.Rows(c, q, func(row *meter.Row) {
 		if all[row.Tenant] == nil {
 			all[row.Tenant] = &ranked{name: row.Tenant}
 		}
@@ -187,14 +171,14 @@ func (s *Server) ranking(w http.ResponseWriter, r *http.Request) {
 	var others meter.Figures
 	suffering := s.sufferingByName()
 	for i, t := range list {
-		if i < top {
+		if i < in.Top {
 			v.Tenants = append(v.Tenants, RankedTenant{t.name, suffering[t.name], figuresOf(&t.Figures)})
 		} else {
 			others.Add(&t.Figures)
 		}
 	}
 	v.Active, v.Others = len(list), figuresOf(&others)
-	respondJSON(w, http.StatusOK, v)
+	return &v, nil
 }
 
 // addFigures adds the last hour and the quotas to the view of a tenant; on request, also the last day.
@@ -335,8 +319,6 @@ func (s *Server) usageProblems(r *http.Request, floods []Flood) (list []problem.
 	return list
 }
 
-const usagePath = "/api/v1/usage"
-
 // UsageReport is what tenants have used.
 type UsageReport struct {
 	SchemaVersion int `json:"schema_version"`
@@ -344,18 +326,23 @@ type UsageReport struct {
 	Warnings []string `json:"warnings,omitempty"` // the tenant can be a mistyped name, or have a namesake
 }
 
-// UsageQuery returns the query for the parameters from, to, tenant and records.
-func UsageQuery(parameter func(name string) string) (usage.Query, error) {
-	q, err := usage.NewQuery(parameter("from"), parameter("to"), time.Now())
-	if name := strings.ToLower(parameter("tenant")); name != "" {
+// UsageRequest says which usage to return.
+type UsageRequest struct {
+	From    string `query:"from" doc:"a month, a day or a time; default: this month"`
+	To      string `query:"to" doc:"a month or a day, which is included, or a time; default: now"`
+	Tenant  string `query:"tenant" doc:"only this tenant; empty: all"`
+	Records bool   `query:"records" doc:"also return the records"`
+}
+
+// Query checks the request, and returns it for package usage.
+func (in *UsageRequest) Query() (usage.Query, error) {
+	q, err := usage.NewQuery(in.From, in.To, time.Now())
+	if name := strings.ToLower(in.Tenant); name != "" {
 		if q.Tenant = &name; err == nil && !tenant.ValidName(name) {
 			err = fmt.Errorf("tenant is %s; expected letters, digits, dots, hyphens and underscores", quote(name))
 		}
 	}
-	var wrong error
-	if q.Records, wrong = value.Bool(cmp.Or(parameter("records"), "0")); err == nil && wrong != nil {
-		err = fmt.Errorf("records is %s; expected 0 or 1", quote(parameter("records")))
-	}
+	q.Records = in.Records
 	return q, err
 }
 
@@ -368,27 +355,28 @@ func (s *Server) bill(ctx context.Context, q usage.Query) (usage.Result, error) 
 	return result, err
 }
 
-func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
-	q, err := UsageQuery(r.URL.Query().Get)
-	if err != nil {
-		respondError(w, http.StatusBadRequest, err.Error())
-		return
+func (s *Server) usage(c *order.Call, in *UsageRequest) (*UsageReport, error) {
+	r := c.Request
+	if operatorOf(r).scope == order.ScopeOneTenant {
+		return s.ownUsage(c, in)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), LongRequestTimeout-time.Minute)
+	q, err := in.Query()
+	if err != nil {
+		return nil, refusal(http.StatusBadRequest, err)
+	}
+	ctx, cancel := context.WithTimeout(c, LongRequestTimeout-time.Minute)
 	defer cancel()
 	if q.Tenant != nil {
-		if err := s.deps.Orders.CatchUpOnNames(ctx, *q.Tenant); err != nil {
-			respondRefusal(w, err)
-			return
+		if err := c.CatchUpOnNames(ctx, *q.Tenant); err != nil {
+			return nil, err
 		}
 	}
 	q.FindWho(s.deps.Router.Table().Tenants())
 	result, err := s.bill(ctx, q)
 	if err != nil {
-		respondError(w, http.StatusUnprocessableEntity, err.Error())
-		return
+		return nil, err
 	}
-	v := UsageReport{SchemaVersion: SchemaVersion, Result: result, Warnings: result.LeftOut()}
+	v := UsageReport{Result: result, Warnings: result.LeftOut()}
 	for _, name := range slices.Sorted(maps.Keys(r.URL.Query())) {
 		if !slices.Contains([]string{"from", "to", "tenant", "records"}, name) {
 			v.Warnings = append(v.Warnings, "the parameter "+quote(name)+" is ignored; expected from, to, tenant or records")
@@ -402,5 +390,5 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 		unknown, _ := s.unknownTenantWarningsIn(ctx, *q.Tenant, q, true)
 		v.Warnings = append(v.Warnings, unknown...)
 	}
-	respondJSON(w, http.StatusOK, v)
+	return &v, nil
 }

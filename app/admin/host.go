@@ -15,7 +15,7 @@ func (s *Server) ServeHost(w http.ResponseWriter, r *http.Request) {
 	r = r.WithContext(context.WithValue(r.Context(), onHostKey{}, true))
 	if s.hasStopped() { // the listeners can go on for a while
 		w.Header().Set("Connection", "close")
-		if !changesNothing(r) || s.mayBeOutdated(r) {
+		if !s.changesNothing(r) || s.mayBeOutdated(r) {
 			respondRefusal(w, stoppingError())
 			return
 		}

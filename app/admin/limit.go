@@ -26,7 +26,9 @@ const (
 	oneTenantSlotsMax       = 2
 	authFailuresPerSecond   = 5 // requests with a wrong or missing token, from all clients together
 	burstSeconds            = 4
-	requestSlotsMax         = 8 // responses that are prepared at the same time
+	requestSlotsMax         = 8 // requests of one kind of work that are served at the same time
+	placePatience           = 5 * time.Second
+	slowPlacePatience       = 30 * time.Second // it waits behind other slow ones
 	// The rate of new connections, from all clients together. Each one costs up to
 	// 0.1 ms of CPU time, and up to 2 ms with TLS. At a higher rate they wait, see
 	// limitedListener.
@@ -47,27 +49,40 @@ const (
 // quota limits the requests of one kind of client.
 type quota struct {
 	reads, changes *rateLimiter
-	requestSlots   chan struct{}
-	eventStreams   *atomic.Int64 // open event streams
-	within         *quota        // counts its requests too; nil: none
+	places         map[order.Work]chan struct{} // for the requests that are served at the same time
+	eventStreams   *atomic.Int64                // open event streams
+	within         *quota                       // counts its requests too; nil: none
 }
 
+// newQuota gives reads, slow reads and changes their own places. So no bill or export keeps a sign-up waiting.
 func newQuota(reads, changes float64) quota {
-	return quota{newRateLimiter(reads), newRateLimiter(changes), make(chan struct{}, requestSlotsMax), new(atomic.Int64), nil}
+	places := func() chan struct{} { return make(chan struct{}, requestSlotsMax) }
+	ofChanges := places()
+	return quota{reads: newRateLimiter(reads), changes: newRateLimiter(changes), eventStreams: new(atomic.Int64),
+		places: map[order.Work]chan struct{}{
+			order.Read: places(), order.SlowRead: places(), order.StoredOrder: ofChanges, order.LocalChange: ofChanges}}
+}
+
+// newReaderQuota returns one for the tokens of single tenants, which cannot change anything.
+func newReaderQuota(reads float64, slots int) quota {
+	quick := make(chan struct{}, slots)
+	return quota{reads: newRateLimiter(reads), places: map[order.Work]chan struct{}{
+		order.Read: quick, order.LocalChange: quick, order.SlowRead: make(chan struct{}, slots)}}
 }
 
 // quotaOf returns the quota for a request.
 func (s *Server) quotaOf(r *http.Request) *quota {
-	switch who := operatorOf(r); {
+	who, isOfSignUp := operatorOf(r), s.opOf(r).IsFor(order.SignUpCode)
+	switch {
 	case who.scope == "":
 		return &s.publicQuota
 	case who.scope == order.ScopeOneTenant:
 		return &s.tenantReaders.of(&who).quota
 	case who.scope == order.ScopeTenants:
 		return &s.signUpQuotas[0]
-	case who.onSocket && !s.routeOf(r).forTenants:
+	case who.onSocket && !isOfSignUp:
 		return &s.socketQuota
-	case !s.routeOf(r).forTenants:
+	case !isOfSignUp:
 		return &s.operatorQuota
 	case who.onSocket:
 		return &s.signUpQuotas[2]
@@ -79,29 +94,43 @@ func (q *quota) allowsRead(now time.Time) bool {
 	return q == nil || q.reads.allow(now) && q.within.allowsRead(now)
 }
 
-// acquireSlot waits for one of the places; releaseSlot frees it.
-func (q *quota) acquireSlot(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, requestSlotTimeout)
+// takePlace waits for one of the places for a kind of work. The caller can call leave more than once.
+func (q *quota) takePlace(ctx context.Context, work order.Work) (leave func(), ok bool) {
+	if q == nil {
+		return func() {}, true
+	}
+	places, patience := q.places[work], placePatience
+	if work == order.SlowRead {
+		patience = slowPlacePatience
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	select {
-	case q.requestSlots <- struct{}{}:
+	case places <- struct{}{}:
 	case <-ctx.Done():
 		select {
-		case q.requestSlots <- struct{}{}: // the client may have closed only its half
+		case places <- struct{}{}: // the client may have closed only its half
 		default:
-			return false
+			return nil, false
 		}
 	}
-	if q.within != nil && !q.within.acquireSlot(ctx) {
-		<-q.requestSlots
-		return false
+	leaveOuter, ok := q.within.takePlace(ctx, work)
+	if !ok {
+		<-places
+		return nil, false
 	}
-	return true
+	return sync.OnceFunc(func() {
+		leaveOuter()
+		<-places
+	}), true
 }
 
-func (q *quota) releaseSlot() {
-	for ; q != nil; q = q.within {
-		<-q.requestSlots
+type placeKey struct{}
+
+// leavePlace frees the place of a request before its end.
+func leavePlace(r *http.Request) {
+	if leave, has := r.Context().Value(placeKey{}).(func()); has {
+		leave()
 	}
 }
 

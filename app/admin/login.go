@@ -3,6 +3,7 @@ package admin
 import (
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"net"
 	"net/http"
 	"net/netip"
@@ -22,10 +23,8 @@ import (
 // ports of the same host, so another user of this machine could receive it.
 
 const (
-	whoamiPath    = "/api/v1/whoami"
-	loginPath     = "/api/v1/login"
-	loginLinkPath = "/api/v1/login/link"
-	logoutPath    = "/api/v1/logout"
+	whoamiPath = order.APIPath + "/whoami"
+	loginPath  = order.APIPath + "/login"
 
 	loginLinkAge  = 5 * time.Minute
 	loginLinksMax = 16
@@ -119,7 +118,7 @@ func (s *Server) identifyBrowser(r *http.Request) (operator, bool) {
 	}
 	cookie, err := r.Cookie(loginCookieName(r))
 	site := r.Header.Get("Sec-Fetch-Site") // empty: not a browser; none: the user has typed the address
-	if err != nil || !changesNothing(r) || site != "" && site != "none" && site != "same-origin" {
+	if err != nil || !s.changesNothing(r) || site != "" && site != "none" && site != "same-origin" {
 		return operator{}, false
 	}
 	if isOnHost(r) {
@@ -164,7 +163,8 @@ func loginCookieName(r *http.Request) string {
 	return "jetway-" + port
 }
 
-func (s *Server) setLoginCookie(w http.ResponseWriter, r *http.Request, value string) {
+func setLoginCookie(call *order.Call, value string) {
+	r := call.Request
 	c := &http.Cookie{Name: loginCookieName(r), Value: value, Path: "/api/", HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode}
 	if isOnHost(r) {
 		c.Path, c.Secure = "/", true
@@ -172,7 +172,7 @@ func (s *Server) setLoginCookie(w http.ResponseWriter, r *http.Request, value st
 	if value == "" {
 		c.MaxAge = -1 // removes it
 	}
-	http.SetCookie(w, c)
+	call.SetHeader("Set-Cookie", c.String())
 }
 
 // Whoami says what the sender of a request may do.
@@ -194,40 +194,41 @@ type LoginLink struct {
 	HostURL       string    `json:"host_url,omitempty"` // the dashboard at admin.host, which needs a token
 }
 
-// loginRoutes lists the endpoints for the login to the dashboard.
-func (s *Server) loginRoutes() []route {
-	return []route{
-		{method: "GET", path: whoamiPath, public: true, forAnyToken: true, summary: "who sends this request, and whether there is more to see with a login", handle: s.whoami, response: Whoami{}},
-		{method: "POST", path: loginPath, summary: "log a browser in with a token, or with the secret of a login link; the cookie only allows reading", handle: s.login, response: Whoami{}},
-		{method: "POST", path: loginLinkPath, summary: "make a link that logs a browser in to the dashboard once; only on the admin socket", handle: s.createLoginLink, response: LoginLink{}},
-		{method: "POST", path: logoutPath, summary: "end the login of this browser", handle: s.logout, response: Whoami{}},
+// loginOps returns the routes for the login to the dashboard. They use POST because browsers may repeat a GET.
+func (s *Server) loginOps() []*order.Op {
+	return []*order.Op{
+		order.Get("/whoami", "who sends this request, and whether there is more to see with a login", s.whoami).
+			For(order.Everybody | order.ThisMachine | order.AnyToken),
+		order.Post("/login", "log a browser in with a token, or with the secret of a login link; "+
+			"the cookie only allows reading", s.login).Does(order.Read),
+		order.Post("/login/link", "make a link that logs a browser in to the dashboard once; only on the admin socket",
+			s.createLoginLink).Does(order.Read),
+		order.Post("/logout", "end the login of this browser", s.logout).Does(order.Read),
 	}
 }
 
-func (s *Server) whoami(w http.ResponseWriter, r *http.Request) {
-	who, known := s.identify(r)
-	s.respondWhoami(w, r, who, known)
+func (s *Server) whoami(c *order.Call, _ *none) (*Whoami, error) {
+	who, known := s.identify(c.Request)
+	return s.describe(c.Request, who, known), nil
 }
 
-func (s *Server) respondWhoami(w http.ResponseWriter, r *http.Request, who operator, known bool) {
-	v := Whoami{SchemaVersion: SchemaVersion, LoginEnd: optionalTime(who.loginEnd), PublicAccess: s.letsEverybodyRead(r),
-		AcceptsTokens: isOnHost(r) || len(s.auth.Load().tokens) > 0 || s.deps.Orders.HasTokens(), OnlyTokens: isOnHost(r)}
+func (s *Server) describe(r *http.Request, who operator, known bool) *Whoami {
+	v := &Whoami{LoginEnd: optionalTime(who.loginEnd), PublicAccess: s.letsEverybodyRead(r), OnlyTokens: isOnHost(r),
+		AcceptsTokens: isOnHost(r) || len(s.auth.Load().tokens) > 0 || s.deps.Orders.HasTokens()}
 	if known {
 		v.Operator, v.Scope = who.String(), who.scope
 	}
-	respondJSON(w, http.StatusOK, v)
+	return v
 }
 
-func (s *Server) login(w http.ResponseWriter, r *http.Request) {
-	who := operatorOf(r)
+func (s *Server) login(c *order.Call, _ *none) (*Whoami, error) {
+	r, who := c.Request, operatorOf(c.Request)
 	secret, _ := bearerToken(r)
 	switch isLink := !who.loginEnd.IsZero(); {
 	case isLink && !s.loginLinks.remove(secret):
-		respondError(w, http.StatusUnauthorized, "this link has been used")
-		return
+		return nil, refusal(http.StatusUnauthorized, errors.New("this link has been used"))
 	case !isLink && who.token == [sha256.Size]byte{}:
-		respondError(w, http.StatusConflict, "this operator needs no login")
-		return
+		return nil, refusal(http.StatusConflict, errors.New("this operator needs no login"))
 	}
 	var value string
 	var end time.Time
@@ -236,37 +237,38 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	} else {
 		value, end = s.browserLogins.issue(who, s.auth.Load())
 	}
-	s.setLoginCookie(w, r, value)
+	setLoginCookie(c, value)
 	s.log.Info().Stringer("operator", who).Str("from", origin(r)).Time("until", end).Msg("operator logged in to the dashboard")
 	who.loginEnd, who.scope = end, order.ScopeRead
-	s.respondWhoami(w, r, who, true)
+	return s.describe(r, who, true), nil
 }
 
-func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
-	if c, err := r.Cookie(loginCookieName(r)); err == nil && isOnHost(r) {
-		if err := s.deps.Orders.LogOut(r.Context(), c.Value); err != nil {
-			respondRefusal(w, err) // the browser keeps its cookie, with which it can try again
-			return
+func (s *Server) logout(c *order.Call, _ *none) (*Whoami, error) {
+	r := c.Request
+	if cookie, err := r.Cookie(loginCookieName(r)); err == nil && isOnHost(r) {
+		if err := c.LogOut(c, cookie.Value); err != nil {
+			return nil, err // the browser keeps its cookie, with which it can try again
 		}
 	} else if err == nil {
-		s.browserLogins.remove(c.Value)
+		s.browserLogins.remove(cookie.Value)
 	}
-	s.setLoginCookie(w, r, "")
-	s.respondWhoami(w, r, operator{}, false)
+	setLoginCookie(c, "")
+	return s.describe(r, operator{}, false), nil
 }
 
 // createLoginLink puts the secret into the fragment of the URL. Browsers do not
 // send that part, so it is in no log and in no Referer header.
-func (s *Server) createLoginLink(w http.ResponseWriter, r *http.Request) {
-	who, ok := s.auth.Load().socketUser(r)
+func (s *Server) createLoginLink(c *order.Call, _ *none) (*LoginLink, error) {
+	who, ok := s.auth.Load().socketUser(c.Request)
 	address := s.Address()
 	switch {
 	case !ok:
-		respondError(w, http.StatusForbidden, "login links are made over the admin socket; log in with your token instead")
-		return
+		return nil, refusal(http.StatusForbidden,
+			errors.New("login links are made over the admin socket; log in with your token instead"))
 	case address == nil:
-		respondError(w, http.StatusConflict, "there is no dashboard, because admin.address was in use when Jetway started; set it to a free address")
-		return
+		return nil, refusal(http.StatusConflict,
+			errors.New("there is no dashboard, because admin.address was in use when Jetway started; "+
+				"set it to a free address"))
 	}
 	host, scheme, a := s.allowedHost, "http", s.auth.Load()
 	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() {
@@ -277,9 +279,9 @@ func (s *Server) createLoginLink(w http.ResponseWriter, r *http.Request) {
 	}
 	_, port, _ := net.SplitHostPort(address.String()) // the configuration can have port 0
 	secret, end := s.loginLinks.issue(who, a)
-	v := LoginLink{SchemaVersion: SchemaVersion, URL: scheme + "://" + net.JoinHostPort(host, port) + "/#login=" + secret, Expires: end.UTC()}
+	v := LoginLink{URL: scheme + "://" + net.JoinHostPort(host, port) + "/#login=" + secret, Expires: end.UTC()}
 	if s.deps.HostURL != nil {
 		v.HostURL = s.deps.HostURL()
 	}
-	respondJSON(w, http.StatusOK, v)
+	return &v, nil
 }

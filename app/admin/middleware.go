@@ -12,7 +12,6 @@ import (
 	"net/netip"
 	"regexp"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"time"
 
@@ -31,13 +30,8 @@ func (s *Server) protect(next http.Handler) http.Handler {
 		h := w.Header()
 		h.Set("Cache-Control", "no-store")
 		h.Set("X-Content-Type-Options", "nosniff")
-		most := cmp.Or(s.routeOf(r).bodyMax, bodySizeMax)
-		switch r.URL.Path {
-		case preparePath:
-			most = configBodySizeMax + 3*TenantsFileSizeMax // JSON can double the size
-		case countSessionsPath:
-			most = configBodySizeMax
-		}
+		op := s.opOf(r)
+		most := cmp.Or(op.BodyMax, bodySizeMax)
 		if r.ContentLength > most {
 			s.paceStranger(r)
 			s.stats.refusedForOtherReasons.Add(1)
@@ -45,7 +39,7 @@ func (s *Server) protect(next http.Handler) http.Handler {
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, most)
-		if changesNothing(r) && needsNoAuth(r.URL.Path) && (!isOnHost(r) || r.URL.Path == whoamiPath) {
+		if op.IsFor(order.Everybody) && (!isOnHost(r) || r.URL.Path == whoamiPath) {
 			s.paceStranger(r)
 			next.ServeHTTP(w, r)
 			return
@@ -68,40 +62,38 @@ func (s *Server) protect(next http.Handler) http.Handler {
 		if isOperator(r) {
 			trustConn(r)
 			r.Body = provenBody{r.Body, s, r}
-			if takesLong(r.URL.Path) {
-				http.NewResponseController(w).SetWriteDeadline(time.Now().Add(LongRequestTimeout)) // without it, the usual limit stays
-			}
 		}
-		if q := s.quotaOf(r); !wantsEventStream(r) { // streams have their own limit
-			if !q.acquireSlot(r.Context()) {
+		if !wantsEventStream(r) { // streams have their own limit
+			leave, ok := s.quotaOf(r).takePlace(r.Context(), op.Work)
+			if !ok {
 				s.stats.rateLimited.Add(1)
 				respondRefusal(w, order.Busy("too many requests at the same time;"))
 				return
 			}
-			defer q.releaseSlot()
+			defer leave()
+			r = r.WithContext(context.WithValue(r.Context(), placeKey{}, leave))
 		}
-		if !known && changesNothing(r) && !wantsEventStream(r) {
+		if !known && op.OnlyReads() && !wantsEventStream(r) {
 			s.servePublic(next, w, r)
 			return
 		}
-		if who.scope == order.ScopeOneTenant && changesNothing(r) {
+		if who.scope == order.ScopeOneTenant && op.OnlyReads() {
 			s.tenantReaders.pay(&who, serveMeasured(next, w, r))
 			return
 		}
-		if changesNothing(r) {
+		if op.OnlyReads() {
 			next.ServeHTTP(w, r)
 			return
 		}
-		recorder, defaultStatus, name := &statusWriter{ResponseWriter: w}, http.StatusInternalServerError, who.String()
+		recorder, name := &statusWriter{w, http.StatusInternalServerError}, who.String()
 		s.runningChanges.Add(1)
 		defer func() { // also after a panic, because the handler may have changed something
 			defer s.runningChanges.Add(-1)
 			s.stats.changesAccepted.Add(1)
 			s.log.Info().Str("operator", name).Str("from", origin(r)).Str("method", r.Method).Str("path", withoutTokens(r.URL.RequestURI())).
-				Int("status", cmp.Or(recorder.status, defaultStatus)).Msg("change requested through the admin API")
+				Int("status", recorder.status).Msg("change requested through the admin API")
 		}()
 		next.ServeHTTP(recorder, withRequester(r, name))
-		defaultStatus = http.StatusOK // the status if the handler sets none
 	})
 }
 
@@ -109,36 +101,10 @@ func (s *Server) protect(next http.Handler) http.Handler {
 // services on a busy machine, they can take minutes.
 const LongRequestTimeout = 15 * time.Minute
 
-func takesLong(path string) bool {
-	return slices.Contains([]string{"/api/v1/reload", "/api/v1/config", "/api/v1/tenants/known", usagePath, "/api/v1" + order.FetchUsagePath, countSessionsPath}, path)
-}
-
-// needsNoAuth reports whether the endpoint needs no authentication. Other load
-// balancers and supervisors use these to check whether this one accepts
-// requests, and the dashboard to find out whether it must show a login.
-func needsNoAuth(path string) bool {
-	return path == "/ping" || path == "/ready" || path == "/api/v1/health" || path == whoamiPath
-}
-
-// changesNothing reports whether a request changes nothing.
-func changesNothing(r *http.Request) bool { return onlyReads(r.Method, r.URL.Path) }
-
-func onlyReads(method, path string) bool {
-	switch path {
-	case explainPath, findSessionPath, countSessionsPath, // these use POST only because they need a body
-		loginPath, logoutPath, loginLinkPath: // and these, because browsers may repeat a GET
-		return true
-	}
-	return method == http.MethodGet || method == http.MethodHead
-}
-
-// explainPath uses POST because a request to explain needs a body.
-const explainPath = "/api/v1/explain"
-
 // authorize decides whether a request is allowed. If not, it returns the status
 // and the text of the response. known says that who is an operator.
 func (s *Server) authorize(r *http.Request, who operator, known bool, crossSite *http.CrossOriginProtection) (status int, why string) {
-	now := time.Now()
+	now, op := time.Now(), s.opOf(r)
 	onLoopback := s.letsEverybodyRead(r)
 	anonymous := !known && onLoopback && r.Header.Get("Authorization") == ""
 	hasLogin := !who.loginEnd.IsZero()
@@ -151,15 +117,15 @@ func (s *Server) authorize(r *http.Request, who operator, known bool, crossSite 
 		return http.StatusForbidden, "the Host header does not name this machine; expected localhost, a loopback address or the configured admin.address"
 	case crossSite.Check(r) != nil: // also for POST requests that change nothing, because they may query the tenant directory
 		return http.StatusForbidden, "requests from other websites are not allowed"
-	case anonymous && !s.routeOf(r).public:
+	case anonymous && !op.IsFor(order.ThisMachine):
 		return s.requireOperator(r, now)
-	case known && !who.allows(s.routeOf(r)):
-		return http.StatusForbidden, who.refusal(r)
-	case who.scope == order.ScopeOneTenant && changesNothing(r) && hasBody(r): // a slow one would keep a place that all tenants share
+	case known && !who.allows(op):
+		return http.StatusForbidden, who.refusal(op)
+	case who.scope == order.ScopeOneTenant && op.OnlyReads() && hasBody(r): // a slow one would keep a place that all tenants share
 		return http.StatusBadRequest, "the request has a body; expected its parameters in the query"
 	case who.scope == order.ScopeOneTenant && s.tenantReaders.isInDebt(&who):
 		return http.StatusTooManyRequests, "the last responses have taken too much work; slow down, or ask for a shorter time"
-	case changesNothing(r) || who.scope == order.ScopeOneTenant: // this scope gets here with a change only if there is no such endpoint
+	case op.OnlyReads() || who.scope == order.ScopeOneTenant: // this scope gets here with a change only if there is no such endpoint
 		if !s.quotaOf(r).allowsRead(now) {
 			return http.StatusTooManyRequests, "too many requests; slow down"
 		}
@@ -229,7 +195,7 @@ func (s *Server) deny(w http.ResponseWriter, r *http.Request, who operator, stat
 	respondFailure(w, status, err)
 }
 
-// statusWriter records the status of a response; 0: the handler has set none.
+// statusWriter records the status of a response.
 type statusWriter struct {
 	http.ResponseWriter
 	status int

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -24,6 +25,8 @@ const (
 	// A bill reads the files of all tenants. So each tenant has publicCPUShare, and can use that of tenantCreditTime in advance.
 	tenantCreditTime = time.Minute
 )
+
+func otherTenantError() error { return refusal(http.StatusForbidden, errors.New(onlyOneTenant)) }
 
 // tenantReaders has the tenants whose tokens were used lately. It is safe for concurrent use.
 type tenantReaders struct {
@@ -53,7 +56,8 @@ func (t *tenantReaders) of(who *operator) *tenantReader {
 	}
 	r := t.byID[who.stored.Who().ID]
 	if r == nil {
-		r = &tenantReader{name: who.stored.Tenant, quota: quota{reads: newRateLimiter(oneTenantReadsPerSecond), requestSlots: make(chan struct{}, oneTenantSlotsMax), within: &t.together}}
+		r = &tenantReader{name: who.stored.Tenant, quota: newReaderQuota(oneTenantReadsPerSecond, oneTenantSlotsMax)}
+		r.quota.within = &t.together
 		t.byID[who.stored.Who().ID] = r
 	}
 	r.usedAt = now
@@ -75,9 +79,9 @@ func (t *tenantReaders) isInDebt(who *operator) bool {
 	return time.Until(r.repaidAt) > tenantCreditTime
 }
 
-// ownTenant returns the name that the tenant of a token has now. If the request names one, it must be this. Otherwise ok is
-// false, and the response is the same whether that tenant exists or not.
-func (s *Server) ownTenant(w http.ResponseWriter, r *http.Request, asked string) (name string, ok bool) {
+// ownTenant returns the name that the tenant of a token has now. If the request names one, it must be this. Otherwise
+// the error is the same whether that tenant exists or not.
+func (s *Server) ownTenant(r *http.Request, asked string) (string, error) {
 	who, tenants, readers := operatorOf(r), s.deps.Router.Table().Tenants(), &s.tenantReaders
 	reader := readers.of(&who)
 	var f tenant.Found
@@ -92,7 +96,8 @@ func (s *Server) ownTenant(w http.ResponseWriter, r *http.Request, asked string)
 		name = reader.name
 		readers.mu.Unlock()
 	}
-	if ok = isOwn(name); !ok && asked == "" && !isInStore && readers.maySearch(reader) {
+	ok := isOwn(name)
+	if !ok && asked == "" && !isInStore && readers.maySearch(reader) {
 		tenants.EachID(func(other []byte, id tenant.ID) {
 			if id == who.stored.Who().ID {
 				name = string(other)
@@ -102,15 +107,14 @@ func (s *Server) ownTenant(w http.ResponseWriter, r *http.Request, asked string)
 	}
 	switch {
 	case !ok && f.Outcome == tenant.LookupFailed && (asked == "" || asked == who.stored.Tenant):
-		respondRefusal(w, order.Busy("the tenant directory is not available;"))
+		return "", order.Busy("the tenant directory is not available;")
 	case !ok:
-		respondError(w, http.StatusForbidden, onlyOneTenant)
-	default:
-		readers.mu.Lock()
-		defer readers.mu.Unlock()
-		reader.name, reader.searchedAt = string(f.Name()), time.Time{}
+		return "", otherTenantError()
 	}
-	return string(f.Name()), ok
+	readers.mu.Lock()
+	defer readers.mu.Unlock()
+	reader.name, reader.searchedAt = string(f.Name()), time.Time{}
+	return reader.name, nil
 }
 
 func (t *tenantReaders) maySearch(r *tenantReader) bool {
@@ -123,23 +127,17 @@ func (t *tenantReaders) maySearch(r *tenantReader) bool {
 	return true
 }
 
-func (s *Server) ownState(w http.ResponseWriter, r *http.Request) {
-	name, ok := s.ownTenant(w, r, r.PathValue("tenant"))
-	if !ok {
-		return
-	}
-	withDay, err := boolParameter(r, "day")
+func (s *Server) ownState(c *order.Call, in *tenantRequest) (*TenantView, error) {
+	name, err := s.ownTenant(c.Request, in.Name)
 	if err != nil {
-		respondError(w, http.StatusBadRequest, err.Error())
-		return
+		return nil, err
 	}
-	all, err := s.deps.Tenant(r.Context(), name)
-	s.addFigures(r.Context(), &all, withDay)
-	if err != nil || all.ID != operatorOf(r).stored.TenantID { // it was renamed just now
-		respondError(w, http.StatusForbidden, onlyOneTenant)
-		return
+	all, err := s.deps.Tenant(c, name)
+	s.addFigures(c, &all, in.Day)
+	if err != nil || all.ID != operatorOf(c.Request).stored.TenantID { // it was renamed just now
+		return nil, otherTenantError()
 	}
-	v := TenantView{SchemaVersion: SchemaVersion, Name: all.Name, State: all.State, ID: all.ID, Plan: all.Plan, Quotas: all.Quotas, Routes: []TenantRoute{}}
+	v := TenantView{Name: all.Name, State: all.State, ID: all.ID, Plan: all.Plan, Quotas: all.Quotas, Routes: []TenantRoute{}}
 	v.Standing, v.Active, v.HostStates = all.Standing, all.Active, all.HostStates
 	for _, route := range all.Routes {
 		isListed := slices.ContainsFunc(v.Routes, func(r TenantRoute) bool { return r.Service == route.Service })
@@ -148,7 +146,7 @@ func (s *Server) ownState(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	v.LastHour, v.LastDay = ownFigures(all.LastHour), ownFigures(all.LastDay)
-	respondJSON(w, http.StatusOK, v)
+	return &v, nil
 }
 
 func ownFigures(h *TenantHour) *TenantHour {
@@ -158,29 +156,28 @@ func ownFigures(h *TenantHour) *TenantHour {
 	return &TenantHour{Figures: h.Figures, Spans: h.Spans, Domains: []DomainFigures{}, Missing: withoutNames(h.Missing), MayLackHours: h.MayLackHours}
 }
 
-func (s *Server) ownUsage(w http.ResponseWriter, r *http.Request) {
-	name, ok := s.ownTenant(w, r, r.URL.Query().Get("tenant"))
-	if !ok {
-		return
-	}
-	q, err := UsageQuery(r.URL.Query().Get)
+func (s *Server) ownUsage(c *order.Call, in *UsageRequest) (*UsageReport, error) {
+	name, err := s.ownTenant(c.Request, in.Tenant)
 	if err != nil {
-		respondError(w, http.StatusBadRequest, err.Error())
-		return
+		return nil, err
 	}
-	q.Tenant, q.Who = &name, operatorOf(r).stored.Who()
-	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
+	q, err := in.Query()
+	if err != nil {
+		return nil, refusal(http.StatusBadRequest, err)
+	}
+	q.Tenant, q.Who = &name, operatorOf(c.Request).stored.Who()
+	ctx, cancel := context.WithTimeout(c, time.Minute)
 	defer cancel()
 	all, err := s.bill(ctx, q)
 	if err != nil {
-		respondError(w, http.StatusUnprocessableEntity, "cannot return the usage of this time; ask for whole days of UTC, and for fewer of them if they are many")
-		return
+		return nil, errors.New("cannot return the usage of this time; " +
+			"ask for whole days of UTC, and for fewer of them if they are many")
 	}
 	v := usage.Result{From: all.From, To: all.To, LoadBalancers: []string{"the load balancers"}, Missing: withoutNames(all.Missing), Sums: all.Sums, Total: all.Total, Records: all.Records}
 	for i := range v.Records {
 		v.Records[i].ID, v.Records[i].LoadBalancer = "", ""
 	}
-	respondJSON(w, http.StatusOK, UsageReport{SchemaVersion: SchemaVersion, Result: v})
+	return &UsageReport{Result: v}, nil
 }
 
 // withoutNames says only whether numbers can be too low.

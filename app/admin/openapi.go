@@ -15,8 +15,8 @@ import (
 )
 
 // openAPI returns the description of this API.
-func (s *Server) openAPI(w http.ResponseWriter, _ *http.Request) {
-	respondJSON(w, http.StatusOK, s.OpenAPIDocument())
+func (s *Server) openAPI(*order.Call, *none) (*map[string]any, error) {
+	return new(s.OpenAPIDocument()), nil
 }
 
 // OpenAPIDocument returns the OpenAPI 3.1 description of all endpoints. It is
@@ -25,15 +25,15 @@ func (s *Server) openAPI(w http.ResponseWriter, _ *http.Request) {
 func (s *Server) OpenAPIDocument() map[string]any {
 	d := &schemaCollector{schemas: map[string]any{}, names: map[reflect.Type]string{}}
 	paths := map[string]any{}
-	for _, r := range s.routes {
-		entry, _ := paths[r.path].(map[string]any)
+	for _, r := range s.ops {
+		entry, _ := paths[r.Path].(map[string]any)
 		if entry == nil {
 			entry = map[string]any{}
-			paths[r.path] = entry
+			paths[r.Path] = entry
 		}
-		op := d.operation(&r)
-		op["x-access"], op["x-scopes"] = r.access(), r.scopes()
-		entry[strings.ToLower(r.method)] = op
+		op := d.operation(endpointOf(r))
+		op["x-access"], op["x-scopes"] = accessOf(r), scopesOf(r)
+		entry[strings.ToLower(r.Method)] = op
 	}
 	failure := d.schema(reflect.TypeFor[ErrorResponse]())
 	return map[string]any{
@@ -53,12 +53,12 @@ func (s *Server) OpenAPIDocument() map[string]any {
 	}
 }
 
-// access says who may use an endpoint.
-func (r *route) access() string {
+// accessOf says who may use an Op.
+func accessOf(op *order.Op) string {
 	switch {
-	case r.method == http.MethodGet && needsNoAuth(r.path):
+	case op.IsFor(order.Everybody):
 		return "everybody"
-	case r.public:
+	case op.IsFor(order.ThisMachine):
 		return "this machine"
 	}
 	return "operators"
@@ -71,9 +71,9 @@ type schemaCollector struct {
 }
 
 // operationID returns a name such as postTenantsByTenantState.
-func (r *route) operationID() string {
-	id := strings.ToLower(r.method)
-	for _, word := range regexp.MustCompile(`[a-z0-9]+`).FindAllString(strings.ReplaceAll(strings.TrimPrefix(r.path, "/api/v1"), "{", "by-"), -1) {
+func (r *endpoint) operationID() string {
+	id := strings.ToLower(r.Method)
+	for _, word := range regexp.MustCompile(`[a-z0-9]+`).FindAllString(strings.ReplaceAll(strings.TrimPrefix(r.Path, "/api/v1"), "{", "by-"), -1) {
 		id += capital(word)
 	}
 	return id
@@ -81,21 +81,18 @@ func (r *route) operationID() string {
 
 func capital(word string) string { return strings.ToUpper(word[:1]) + word[1:] }
 
-func (d *schemaCollector) operation(r *route) map[string]any {
-	kind, content := r.contentType, map[string]any{}
+func (d *schemaCollector) operation(r *endpoint) map[string]any {
+	kind, content := r.ContentType, map[string]any{}
 	if kind == "" {
-		kind = jsonType
-	}
-	if r.response != nil {
-		content["schema"] = d.schema(reflect.TypeOf(r.response))
+		kind, content["schema"] = jsonType, d.schema(r.Result)
 	}
 	success := func(description string) map[string]any {
 		contents := map[string]any{kind: content}
 		v := map[string]any{"description": description, "content": contents}
-		switch r.response.(type) {
-		case EventList:
+		switch r.Result {
+		case reflect.TypeFor[EventList]():
 			contents["text/event-stream"] = map[string]any{"schema": d.schema(reflect.TypeFor[string]())}
-		case TenantView, order.TenantResult:
+		case reflect.TypeFor[TenantView](), reflect.TypeFor[order.TenantResult]():
 			v["headers"] = map[string]any{"ETag": map[string]any{"description": "of a tenant in the store, for If-Match", "schema": d.schema(reflect.TypeFor[string]())}}
 		}
 		return v
@@ -104,15 +101,15 @@ func (d *schemaCollector) operation(r *route) map[string]any {
 		"200":     success("success"),
 		"default": map[string]any{"$ref": "#/components/responses/failure"},
 	}
-	if r.path == "/ping" || r.path == "/ready" || r.path == "/api/v1/health" {
+	if r.IsFor(order.Everybody) && r.Path != whoamiPath {
 		responses["503"] = map[string]any{"description": "not in this state", "content": map[string]any{kind: content}}
 	}
-	if r.creates {
+	if r.CanCreate {
 		responses["201"] = success("created")
 	}
-	op := map[string]any{"operationId": r.operationID(), "summary": r.summary, "responses": responses}
+	op := map[string]any{"operationId": r.operationID(), "summary": r.Summary, "responses": responses}
 	var parameters []any
-	for _, m := range regexp.MustCompile(`\{(\w+)\}`).FindAllStringSubmatch(r.path, -1) {
+	for _, m := range regexp.MustCompile(`\{(\w+)\}`).FindAllStringSubmatch(r.Path, -1) {
 		parameters = append(parameters, map[string]any{"name": m[1], "in": "path", "required": true, "schema": map[string]any{"type": "string"}})
 	}
 	for _, q := range r.query {
@@ -127,10 +124,10 @@ func (d *schemaCollector) operation(r *route) map[string]any {
 	if len(parameters) > 0 {
 		op["parameters"] = parameters
 	}
-	if r.body != nil {
+	if r.Body != nil {
 		op["requestBody"] = map[string]any{"required": true,
-			"content": map[string]any{jsonType: map[string]any{"schema": d.schema(reflect.TypeOf(r.body))}}}
-	} else if fields := slices.Concat(r.fields, r.query); r.method != http.MethodGet && len(fields) > 0 {
+			"content": map[string]any{jsonType: map[string]any{"schema": d.schema(r.Body)}}}
+	} else if fields := slices.Concat(r.fields, r.query); r.Method != http.MethodGet && len(fields) > 0 {
 		properties := map[string]any{}
 		for _, f := range fields {
 			schema := d.parameter(f)
@@ -147,7 +144,7 @@ func (d *schemaCollector) operation(r *route) map[string]any {
 	return op
 }
 
-func (d *schemaCollector) parameter(p parameter) map[string]any {
+func (d *schemaCollector) parameter(p order.Param) map[string]any {
 	switch kind := p.JSONType(); {
 	case p.InBody || p.HasNumbers() || kind == "integer":
 		return d.schema(p.Type)

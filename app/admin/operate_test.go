@@ -81,7 +81,7 @@ func TestMemberActions(t *testing.T) {
 	f("/api/v1/members/w2/restore", 200, `"state": "up"`)
 	f("/api/v1/members/w2/restore", 200, `"state": "up"`)
 	f("/api/v1/members/w2/eject?for=forever", 422, "expected a duration")
-	f("/api/v1/members/w1/eject?dry_run=1", 409, "expected domain/id")
+	f("/api/v1/members/w1/eject?dry_run=1", 409, "domain/id")
 	f("/api/v1/members/nobody/eject?dry_run=1", 404, "no such member")
 	f("/api/v1/reload?dry_run=1", 200, `"dry_run": true`)
 	// Every spelling of a dry run is either a dry run or an error.
@@ -107,11 +107,11 @@ func TestMemberActions(t *testing.T) {
 	}
 	r := request("POST", "/api/v1/log-level")
 	r.Body = http.NoBody
-	if w := s.do(r); w.Code != 400 {
+	if w := s.do(r); w.Code != 422 {
 		t.Fatalf("no body: %d", w.Code)
 	}
 	for body, status := range map[string]int{`{"level":"debug"}`: 200, `{"level":"error"} {}`: 400, `{"level":"error"}x`: 400,
-		`{"level":"error"}` + strings.Repeat(" ", bodySizeMax): 413, `{"level":"loud"}`: 422, `{"lvl":"debug"}`: 400,
+		`{"level":"error"}` + strings.Repeat(" ", bodySizeMax): 413, `{"level":"loud"}`: 422, `{"lvl":"debug"}`: 422,
 		`{"level":"` + strings.Repeat("x", bodySizeMax) + `"}`: 413} {
 		r := onSocket(httptest.NewRequest("POST", "/api/v1/log-level", strings.NewReader(body)))
 		r.Host, r.RemoteAddr, r.ContentLength = "localhost", "127.0.0.1:5", -1
@@ -146,8 +146,8 @@ func TestQuestionsByPost(t *testing.T) {
 	f("/api/v1/sessions/find", `{"method":"GET","url":"/"}`, "http://evil.example", 403)
 	f("/api/v1/sessions/count", `{}`, "http://evil.example", 403)
 	f("/api/v1/explain", `{"method":"GET","url":"/"}{}`, "", 400)
-	f("/api/v1/explain", `{"methd":"GET"}`, "", 400)
-	f("/api/v1/explain", ``, "", 400)
+	f("/api/v1/explain", `{"methd":"GET"}`, "", 422)
+	f("/api/v1/explain", `url=/`, "", 400)
 	f("/api/v1/explain", `{"url":"`+strings.Repeat("x", bodySizeMax)+`"}`, "", 413)
 }
 
@@ -400,16 +400,16 @@ func TestOpenAPI(t *testing.T) {
 	if err := json.Unmarshal(got, &doc); err != nil || doc.OpenAPI != "3.1.0" {
 		t.Fatal(err, doc.OpenAPI)
 	}
-	for _, r := range s.routes {
-		if doc.Paths[r.path][strings.ToLower(r.method)] == nil {
-			t.Errorf("%s %s is not in the document", r.method, r.path)
+	for _, r := range s.ops {
+		if doc.Paths[r.Path][strings.ToLower(r.Method)] == nil {
+			t.Errorf("%s %s is not in the document", r.Method, r.Path)
 		}
-		path := strings.NewReplacer("{member}", "w2", "{domain}", "jet", "{tenant}", "acme", "{sub_domain}", "worker").Replace(r.path)
-		if r.method != "GET" || strings.Contains(r.path, "{tenant}") {
+		path := strings.NewReplacer("{member}", "w2", "{domain}", "jet", "{tenant}", "acme", "{sub_domain}", "worker").Replace(r.Path)
+		if r.Method != "GET" || strings.Contains(r.Path, "{tenant}") {
 			continue
 		}
 		w := s.do(request("GET", path))
-		if r.path == "/api/v1/gossip/keys" {
+		if r.Path == "/api/v1/gossip/keys" {
 			continue // it needs gossip
 		}
 		if w.Code != 200 {
@@ -417,10 +417,10 @@ func TestOpenAPI(t *testing.T) {
 			continue
 		}
 		var body map[string]any
-		if r.response == nil || json.Unmarshal(w.Body.Bytes(), &body) != nil {
+		if r.ContentType != "" || json.Unmarshal(w.Body.Bytes(), &body) != nil {
 			continue
 		}
-		name := fmt.Sprintf("%T", r.response)
+		name := r.Result.String()
 		schema, ok := doc.Components.Schemas[name[strings.LastIndexByte(name, '.')+1:]]
 		if !ok {
 			continue // free form
@@ -501,17 +501,6 @@ func TestHeadOfEvents(t *testing.T) {
 	r.Header.Set("Accept", "text/event-stream")
 	if w := s.do(r); w.Code != 200 || w.Header().Get("Content-Type") != "application/json" {
 		t.Fatalf("= %d %s", w.Code, w.Header())
-	}
-}
-
-// TestAuditOfUnsaidStatus: if a handler sets no status, the log has 200.
-func TestAuditOfUnsaidStatus(t *testing.T) {
-	s := newFixture(t, Config{Pprof: true})
-	if w := s.do(request("POST", "/debug/pprof/symbol")); w.Code != 200 {
-		t.Fatalf("= %d %s", w.Code, w.Body)
-	}
-	if log := s.log.String(); !strings.Contains(log, `"path":"/debug/pprof/symbol","status":200,"message":"change requested through the admin API"`) {
-		t.Fatalf("log lacks the action: %s", log)
 	}
 }
 

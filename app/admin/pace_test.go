@@ -64,7 +64,7 @@ func TestShortBacklogWaits(t *testing.T) {
 // TestStrangersArePaced: their requests wait if there are too many, or if they have cost too much.
 func TestStrangersArePaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Server{mux: http.NewServeMux(), strangerRequests: newRateLimiter(strangerRequestsPerSecond), publicCPU: newRateLimiter(publicCPUShare)}
+		s := newFixture(t, Config{})
 		nothing := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 		r := httptest.NewRequestWithContext(withConn(t.Context(), &connlimit.Conn{}), "GET", "/ready", nil)
 		began, handler := time.Now(), s.protect(nothing)

@@ -45,13 +45,14 @@ type sharedResponse struct {
 	plain, packed []byte
 }
 
-func (s *Server) pageState(w http.ResponseWriter, r *http.Request) {
-	c := &s.pageStates[0]
-	if isOperator(r) {
-		c = &s.pageStates[1]
+func (s *Server) pageState(c *order.Call, _ *none) (*PageState, error) {
+	shared := &s.pageStates[0]
+	if isOperator(c.Request) {
+		shared = &s.pageStates[1]
 	}
-	plain, packed := c.get(s.deps.Events.Latest(), func(size int) []byte { return s.preparePageState(r, size) })
-	respondEncoded(w, r, jsonType, plain, func() []byte { return packed })
+	plain, packed := shared.get(s.deps.Events.Latest(), func(size int) []byte { return s.preparePageState(c.Request, size) })
+	respondWith(c, jsonType, plain, func([]byte) []byte { return packed })
+	return nil, nil
 }
 
 // get returns the response, plain and compressed. It prepares a new one if the last
@@ -77,38 +78,30 @@ func (s *Server) preparePageState(r *http.Request, size int) []byte {
 	var b bytes.Buffer
 	b.Grow(size)
 	b.WriteString(`{"schema_version":` + strconv.Itoa(SchemaVersion))
-	add := func(name, query string, handle http.HandlerFunc) {
+	add := func(name, query string) {
 		part := r.WithContext(r.Context())
-		part.URL, part.Header = &url.URL{RawQuery: query}, http.Header{} // not compressed
+		part.URL = &url.URL{RawQuery: query}
+		v, _ := s.opsByPath[order.APIPath+"/"+name][http.MethodGet].Run(s.callOf(part)) // only wrong parameters fail
 		b.WriteString(`,"` + name + `":`)
-		handle(&partWriter{http.Header{}, &b}, part)
+		b.Write(encode(v))
 	}
-	add("overview", "", s.overview)
-	add("traffic", "", s.traffic)
+	add("overview", "")
+	add("traffic", "")
 	b.WriteString(`,"members":`)
 	b.Write(s.appendMemberTable(b.AvailableBuffer(), isOperator(r), time.Now()))
-	add("peers", "", s.peers)
-	add("troubles", "", s.troublesOfPage)
+	add("peers", "")
+	b.WriteString(`,"troubles":`)
+	b.Write(encode(s.troublesOfPage(r)))
 	if isOperator(r) {
 		query := "top=20"
 		if s.deps.Tenants(0).KnownTenants <= troublesOnPage { // so few that the page names them all
 			query += "&limit=20"
 		}
-		add("tenants", query, s.tenants)
-		add("orders", "top=20", s.handlerOf("/api/v1/orders"))
-		add("autoscale", "", s.autoscale)
-		add("releases", "", s.handlerOf("/api/v1/releases"))
+		add("tenants", query)
+		add("orders", "top=20")
+		add("autoscale", "")
+		add("releases", "")
 	}
 	b.WriteString("}\n")
 	return b.Bytes()
 }
-
-// partWriter receives a successful response as part of another one.
-type partWriter struct {
-	header http.Header
-	body   *bytes.Buffer
-}
-
-func (w *partWriter) Header() http.Header         { return w.header }
-func (w *partWriter) Write(p []byte) (int, error) { return w.body.Write(p) }
-func (w *partWriter) WriteHeader(int)             {}

@@ -69,21 +69,22 @@ func TestEveryRouteAndScope(t *testing.T) {
 		}
 		reached := false
 		s.http.Handler = s.protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { reached = true }))
-		routes := append(slices.Clone(s.routes), route{method: "GET", path: pprofPath + "heap"}, route{method: "GET", path: pprofPath + "cmdline"})
+		routes := append(slices.Clone(s.ops), &order.Op{Method: "GET", Path: pprofPath + "heap"},
+			&order.Op{Method: "GET", Path: pprofPath + "cmdline"})
 		for scope, pattern := range open {
 			for _, r := range routes {
-				want := regexp.MustCompile(`^(`+pattern+`)$`).MatchString(r.method+" "+r.path) && !(scope == "tenants" && regexp.MustCompile(`^`+operate+`$`).MatchString(r.path))
+				want := regexp.MustCompile(`^(`+pattern+`)$`).MatchString(r.Method+" "+r.Path) && !(scope == "tenants" && regexp.MustCompile(`^`+operate+`$`).MatchString(r.Path))
 				try := func(where string, do func(*http.Request) *httptest.ResponseRecorder) {
-					req := stranger(r.method, regexp.MustCompile(`\{\w+\}`).ReplaceAllString(r.path, "x"))
+					req := stranger(r.Method, regexp.MustCompile(`\{\w+\}`).ReplaceAllString(r.Path, "x"))
 					if reached = false; scope != "" {
 						bearing(tokens[scope], req)
 					}
 					time.Sleep(time.Second) // below all rates
 					if w := do(req); reached != want || !want && w.Code != 401 && w.Code != 403 {
-						t.Errorf("scope %q %s: %s %s gets %d, reached %v", scope, where, r.method, r.path, w.Code, reached)
+						t.Errorf("scope %q %s: %s %s gets %d, reached %v", scope, where, r.Method, r.Path, w.Code, reached)
 					}
 				}
-				if try("on the host", s.onHost); scope != "" && !needsNoAuth(r.path) {
+				if try("on the host", s.onHost); scope != "" && !r.IsFor(order.Everybody) {
 					try("on loopback", s.do)
 				}
 			}

@@ -2,12 +2,12 @@ package admin
 
 import (
 	"cmp"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"jetway/app/order"
 	"jetway/balancer"
 )
 
@@ -103,12 +103,12 @@ func byPool(clusters []ClusterView) []ClusterView {
 	return pools
 }
 
-func (s *Server) domains(w http.ResponseWriter, _ *http.Request) {
-	respondJSON(w, http.StatusOK, ClusterList{SchemaVersion, s.clusters()})
+func (s *Server) domains(*order.Call, *none) (*ClusterList, error) {
+	return &ClusterList{SchemaVersion, s.clusters()}, nil
 }
 
-func (s *Server) services(w http.ResponseWriter, _ *http.Request) {
-	respondJSON(w, http.StatusOK, ServiceList{SchemaVersion, sumServices(s.clusters())})
+func (s *Server) services(*order.Call, *none) (*ServiceList, error) {
+	return &ServiceList{SchemaVersion, sumServices(s.clusters())}, nil
 }
 
 // sumServices adds up clusters by service. The clusters of a service must be

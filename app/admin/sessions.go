@@ -95,27 +95,22 @@ type SessionCounts struct {
 // the cost of counting.
 const SessionGroupsMax = 1000
 
-// findSessionPath uses POST, because a cookie in the URL would appear in logs.
-const findSessionPath = "/api/v1/sessions/find"
-
-// countSessionsPath uses POST, because a request can contain many tenants.
-const countSessionsPath = "/api/v1/sessions/count"
-
-// sessionRoutes lists the endpoints for sessions.
-func (s *Server) sessionRoutes() []route {
-	return []route{
-		{method: "GET", path: "/api/v1/sessions", summary: "number of learned sessions, total and by member", handle: s.sessions, response: SessionStats{}},
-		{method: "POST", path: findSessionPath, summary: "find the session of a request by its cookie: its member and its remaining time; this does not extend the session",
-			handle: s.findSession, body: ExplainRequest{}, response: SessionView{}},
-		{method: "POST", path: countSessionsPath, summary: "number of learned sessions of some members and tenants",
-			handle: s.countSessions, body: CountSessionsRequest{}, response: SessionCounts{}},
+// sessionOps returns the routes for sessions. A cookie in a URL would appear in logs, and a count can name many
+// tenants, so these two use POST.
+func (s *Server) sessionOps() []*order.Op {
+	return []*order.Op{
+		order.Get("/sessions", "number of learned sessions, total and by member", s.sessions),
+		order.Post("/sessions/find", "find the session of a request by its cookie: its member and its remaining time; "+
+			"this does not extend the session", s.findSession).Does(order.Read),
+		order.Post("/sessions/count", "number of learned sessions of some members and tenants", s.countSessions).
+			Does(order.SlowRead).WithBodyMax(configBodySizeMax),
 	}
 }
 
-func (s *Server) sessions(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) sessions(*order.Call, *none) (*SessionStats, error) {
 	t, store := s.deps.Router.Table(), s.deps.Router.Sessions()
 	st := store.Stats()
-	v := SessionStats{SchemaVersion: SchemaVersion, Sessions: st.Sessions, Max: st.Max, Tenants: st.Tenants, Learned: st.Learned, Expired: st.Expired,
+	v := SessionStats{Sessions: st.Sessions, Max: st.Max, Tenants: st.Tenants, Learned: st.Learned, Expired: st.Expired,
 		Evicted: st.Evicted, Refused: st.Refused, Deleted: st.Deleted, FromPeers: st.FromPeers, Members: []MemberSessions{}}
 	v.InBrowsers = slices.ContainsFunc(t.Clusters(), func(c *balancer.Cluster) bool { return c.Config.Affinity.Mode == balancer.AffinityCookie })
 	for _, u := range t.Upstreams() {
@@ -123,45 +118,30 @@ func (s *Server) sessions(w http.ResponseWriter, _ *http.Request) {
 			v.Members = append(v.Members, MemberSessions{u.Member().Domain, u.Member().ID, n})
 		}
 	}
-	respondJSON(w, http.StatusOK, v)
+	return &v, nil
 }
 
-func (s *Server) findSession(w http.ResponseWriter, r *http.Request) {
-	q, ok := decodeExplainRequest(w, r)
-	if !ok {
-		return
-	}
-	v, err := s.deps.FindSession(q)
-	if err != nil {
-		respondError(w, http.StatusBadRequest, err.Error())
-		return
-	}
-	v.SchemaVersion, v.CookieNames = SchemaVersion, nonNil(v.CookieNames)
-	respondJSON(w, http.StatusOK, v)
+func (s *Server) findSession(_ *order.Call, in *ExplainRequest) (*SessionView, error) {
+	v, err := s.deps.FindSession(*in)
+	v.CookieNames = nonNil(v.CookieNames)
+	return &v, refusal(http.StatusBadRequest, err)
 }
 
-func (s *Server) countSessions(w http.ResponseWriter, r *http.Request) {
-	var q CountSessionsRequest
-	if !decodeBody(w, r, &q) {
-		return
-	}
-	if len(q.Groups) > SessionGroupsMax {
-		respondError(w, http.StatusUnprocessableEntity, fmt.Sprintf("%d groups; expected at most %d", len(q.Groups), SessionGroupsMax))
-		return
+func (s *Server) countSessions(_ *order.Call, in *CountSessionsRequest) (*SessionCounts, error) {
+	if len(in.Groups) > SessionGroupsMax {
+		return nil, fmt.Errorf("%d groups; expected at most %d", len(in.Groups), SessionGroupsMax)
 	}
 	if !s.countingSessions.TryLock() { // counting reads all sessions
-		w.Header().Set("Retry-After", "1")
-		respondRefusal(w, order.Busy("another request is counting sessions;"))
-		return
+		return nil, order.Busy("another request is counting sessions;")
 	}
 	defer s.countingSessions.Unlock()
-	respondJSON(w, http.StatusOK, countSessions(s.deps.Router, q.Groups))
+	return new(countSessions(s.deps.Router, in.Groups)), nil
 }
 
 // countSessions counts the learned sessions of each group. It reads all of
 // them.
 func countSessions(router *balancer.Router, groups []SessionGroup) SessionCounts {
-	v := SessionCounts{SchemaVersion: SchemaVersion, Groups: make([]int, len(groups))}
+	v := SessionCounts{Groups: make([]int, len(groups))}
 	of := groupsOfMembers(router.Table(), groups)
 	tenants := make([]map[uint32]bool, len(groups)) // nil: all
 	for i, g := range groups {

@@ -1,12 +1,9 @@
 package admin
 
 import (
-	"bufio"
 	"context"
 	"errors"
-	"io"
 	"net/http"
-	"time"
 
 	"jetway/app/order"
 	"jetway/app/standby"
@@ -54,24 +51,24 @@ type KeepalivedNotifyRequest struct {
 	State string `json:"state"`
 }
 
-// standbyRoutes lists the endpoints for peers and the virtual address.
-func (s *Server) standbyRoutes() []route {
-	return []route{
-		{method: "GET", path: "/api/v1/health", public: true, summary: "whether this load balancer may hold the virtual address; 503 if not", handle: s.health, response: Health{}},
-		{method: "GET", path: "/api/v1/peers", public: true, summary: "the other load balancers", handle: s.peers, response: PeerList{}},
-		{method: "POST", path: "/api/v1/standby/notify", summary: "receive the state of the virtual address from keepalived", handle: s.handleKeepalivedState, body: KeepalivedNotifyRequest{}, response: Health{}},
-		{method: "POST", path: "/api/v1/standby/handover", summary: "hand the virtual address over to a peer", handle: s.handover, body: standby.HandoverRequest{}, response: standby.HandoverResult{}},
+// standbyOps returns the routes for peers and the virtual address.
+func (s *Server) standbyOps() []*order.Op {
+	return []*order.Op{
+		order.Get("/health", "whether this load balancer may hold the virtual address; 503 if not", s.health).
+			For(order.Everybody | order.ThisMachine),
+		order.Get("/peers", "the other load balancers", s.peers).For(order.ThisMachine),
+		order.Post("/standby/notify", "receive the state of the virtual address from keepalived", s.notify).
+			Does(order.LocalChange),
+		order.Post("/standby/handover", "hand the virtual address over to a peer", s.handover).Does(order.LocalChange),
 	}
 }
 
-func (s *Server) health(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) health(c *order.Call, _ *none) (*Health, error) {
 	h := s.deps.Standby.Health()
-	h.SchemaVersion = SchemaVersion
-	status := http.StatusOK
 	if !h.OK {
-		status = http.StatusServiceUnavailable
+		c.Status = http.StatusServiceUnavailable
 	}
-	respondJSON(w, status, h)
+	return &h, nil
 }
 
 // PeerList has all other load balancers.
@@ -81,61 +78,34 @@ type PeerList struct {
 	Listed        []order.Listed     `json:"listed"` // all that orders must reach, at all sites, with this one
 }
 
-func (s *Server) peers(w http.ResponseWriter, _ *http.Request) {
-	v := PeerList{SchemaVersion: SchemaVersion, Peers: []standby.PeerView{}, Listed: s.deps.Orders.Listed()}
+func (s *Server) peers(c *order.Call, _ *none) (*PeerList, error) {
+	v := &PeerList{Peers: []standby.PeerView{}, Listed: c.Listed()}
 	if s.deps.Standby.Peers != nil {
 		v.Peers = append(v.Peers, s.deps.Standby.Peers()...)
 	}
-	respondJSON(w, http.StatusOK, v)
+	return v, nil
 }
 
-// handleKeepalivedState receives the state of the virtual address from keepalived.
-func (s *Server) handleKeepalivedState(w http.ResponseWriter, r *http.Request) {
-	var order KeepalivedNotifyRequest
-	switch {
-	case s.deps.Standby.HandleKeepalivedState == nil:
-		respondError(w, http.StatusConflict, "there is no standby section in the configuration")
-		return
-	case !decodeOptionalBody(w, r, &order):
-		return
+var errNoStandby = errors.New("there is no standby section in the configuration")
+
+func (s *Server) notify(c *order.Call, in *KeepalivedNotifyRequest) (*Health, error) {
+	if s.deps.Standby.HandleKeepalivedState == nil {
+		return nil, refusal(http.StatusConflict, errNoStandby)
 	}
-	if err := s.deps.Standby.HandleKeepalivedState(order.State); err != nil {
-		respondError(w, http.StatusBadRequest, err.Error())
-		return
+	if err := s.deps.Standby.HandleKeepalivedState(in.State); err != nil {
+		return nil, refusal(http.StatusBadRequest, err)
 	}
-	s.health(w, r)
+	return s.health(c, nil)
 }
 
-func (s *Server) handover(w http.ResponseWriter, r *http.Request) {
-	var order standby.HandoverRequest
-	switch {
-	case s.deps.Standby.Handover == nil:
-		respondError(w, http.StatusConflict, "there is no standby section in the configuration")
-		return
-	case !decodeOptionalBody(w, r, &order):
-		return
+func (s *Server) handover(c *order.Call, in *standby.HandoverRequest) (*standby.HandoverResult, error) {
+	if s.deps.Standby.Handover == nil {
+		return nil, refusal(http.StatusConflict, errNoStandby)
 	}
-	http.NewResponseController(w).SetWriteDeadline(time.Time{}) // it can take as long as the requests of clients
-	result, err := s.deps.Standby.Handover(r.Context(), order)
-	switch {
-	case errors.Is(err, standby.ErrHandoverRefused):
-		respondError(w, http.StatusConflict, err.Error())
-		return
-	case err != nil:
-		respondError(w, http.StatusInternalServerError, err.Error())
-		return
+	result, err := s.deps.Standby.Handover(c, *in)
+	if errors.Is(err, standby.ErrHandoverRefused) {
+		return nil, refusal(http.StatusConflict, err)
 	}
-	result.SchemaVersion, result.Remarks = SchemaVersion, nonNil(result.Remarks)
-	respondJSON(w, http.StatusOK, result)
-}
-
-// decodeOptionalBody decodes a body, which may be empty. If it returns false,
-// it has sent an error response.
-func decodeOptionalBody(w http.ResponseWriter, r *http.Request, into any) bool {
-	body := bufio.NewReader(r.Body)
-	if _, err := body.Peek(1); errors.Is(err, io.EOF) {
-		return true
-	}
-	r.Body = io.NopCloser(body)
-	return decodeBody(w, r, into)
+	result.Remarks = nonNil(result.Remarks)
+	return &result, refusal(http.StatusInternalServerError, err)
 }

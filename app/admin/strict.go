@@ -3,11 +3,11 @@ package admin
 import (
 	"bytes"
 	"cmp"
-	"context"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"mime/multipart"
 	"net/http"
 	"net/url"
@@ -18,56 +18,76 @@ import (
 	"jetway/app/order"
 	"jetway/internal/problem"
 	"jetway/internal/value"
+	"jetway/tenant"
 )
 
-// withParameters moves the fields of a JSON body into the query, so that handlers and the audit log find them at one
+// readParameters moves the fields of a JSON body into the query, so that the Op and the audit log find them at one
 // place. It refuses a change with unknown parameters, because otherwise a misspelled dry_run would execute it.
-func (r *route) withParameters(handle http.HandlerFunc) http.HandlerFunc {
-	if r.method == http.MethodGet && r.query == nil {
-		return handle
+func (s *Server) readParameters(op *order.Op, r *http.Request) (body requestBody, err error) {
+	e := endpointOf(op)
+	e.shown = s.opsByPath[op.Path][http.MethodGet]
+	switch {
+	case op.Method != http.MethodGet:
+		err = e.checkQuery(r.URL.RawQuery)
+	case e.query != nil:
+		err = e.checkFilters(r.URL.RawQuery)
+	default:
+		return body, s.checkPlainNames(r)
 	}
-	return func(w http.ResponseWriter, req *http.Request) {
-		var body requestBody
-		query, err := r.checkQuery(req.URL.RawQuery)
-		if r.method == http.MethodGet {
-			query, err = req.URL.Query(), r.checkFilters(req.URL.RawQuery)
-		}
-		if err == nil && r.body == nil {
-			body, err = r.readBody(req, query)
-		}
-		if err != nil {
-			respondRefusal(w, err)
-			return
-		}
-		handle(w, req.WithContext(context.WithValue(req.Context(), bodyKey{}, body)))
+	if err == nil {
+		body, err = e.readBody(r)
 	}
+	return body, cmp.Or(err, s.checkPlainNames(r))
 }
 
-// withPlainNames refuses the two letters outside of ASCII whose lower case is inside. The store refuses a sign-up as İzmir, so that
-// name must not reach izmir. In a tenants file, it has always meant izmir.
-func (s *Server) withPlainNames(handle http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		query := r.URL.Query()
-		query.Del("host") // a purge converts it as browsers do
-		for _, name := range [...]string{"tenant", "tenants", "host"} {
-			if given := cmp.Or(r.PathValue(name), query.Get(name)); strings.ContainsAny(given, "\u0130\u212a") && s.deps.Orders.DirectoryConfig().Store {
-				respondRefusal(w, &order.FieldError{Field: name, Err: fmt.Errorf("%s is %s; expected only letters of ASCII", name, quote(given))})
-				return
-			}
+// endpoint is an Op with its parameters by place.
+type endpoint struct {
+	*order.Op
+	query   []order.Param // a change takes them also as fields of a JSON body
+	fields  []order.Param // that are only in the body
+	headers []order.Param
+	shown   *order.Op // GET of the same path; nil: there is none
+}
+
+func endpointOf(op *order.Op) *endpoint {
+	e := &endpoint{Op: op}
+	for _, p := range op.Params {
+		switch {
+		case p.InQuery():
+			e.query = append(e.query, p)
+		case p.InBody:
+			e.fields = append(e.fields, p)
+		case p.InHeader:
+			e.headers = append(e.headers, p)
 		}
-		handle(w, r)
 	}
+	return e
+}
+
+// checkPlainNames refuses the two letters outside of ASCII whose lower case is inside. The store refuses a sign-up as
+// İzmir, so that name must not reach izmir. In a tenants file, it has always meant izmir.
+func (s *Server) checkPlainNames(r *http.Request) error {
+	query := r.URL.Query()
+	query.Del("host") // a purge converts it as browsers do
+	for _, name := range [...]string{"tenant", "tenants", "host"} {
+		given := cmp.Or(r.PathValue(name), query.Get(name))
+		if strings.ContainsAny(given, "\u0130\u212a") && s.deps.Orders.DirectoryConfig().Store {
+			err := fmt.Errorf("%s is %s; expected only letters of ASCII", name, quote(given))
+			return &order.FieldError{Field: name, Err: err}
+		}
+	}
+	return nil
 }
 
 // requestBody is what remains of a body that readBody has read.
 type requestBody struct {
-	fields  map[string]json.RawMessage // that cannot be in the query
+	fields  map[string]jsontext.Value // that cannot be in the query
+	shown   map[string]jsontext.Value // see order.Call.Shown
 	ignored bool
 }
 
-type bodyKey struct{}
-
-func (r *route) readBody(req *http.Request, query url.Values) (body requestBody, err error) {
+func (r *endpoint) readBody(req *http.Request) (body requestBody, err error) {
+	query := req.URL.Query()
 	data, err := io.ReadAll(req.Body)
 	if large, is := errors.AsType[*http.MaxBytesError](err); is {
 		return body, &order.Refusal{Status: http.StatusRequestEntityTooLarge, Err: fmt.Errorf("the body is larger than %d bytes", large.Limit)}
@@ -81,41 +101,68 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 	switch trimmed := bytes.TrimSpace(data); {
 	case len(trimmed) == 0 || string(trimmed) == "null":
 		return body, nil
-	case (r.method == http.MethodPost || r.method == http.MethodGet) && !r.creates && r.fields == nil && !isMeantAsJSON(req, trimmed): // as in earlier releases
+	case (r.Method == http.MethodPost || r.Method == http.MethodGet) && !r.CanCreate && r.fields == nil && !isMeantAsJSON(req, trimmed): // as in earlier releases
 		return requestBody{ignored: true}, r.checkForm(string(trimmed), query)
 	}
 	fields, err := order.ReadObject(data)
 	if err != nil {
 		return body, err
 	}
-	body.fields = map[string]json.RawMessage{}
-	for _, f := range fields {
-		i := indexOf(r.query, f.Name)
+	body.fields, body.shown = map[string]jsontext.Value{}, r.takeShown(fields)
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		i, raw := indexOf(r.query, name), fields[name]
 		switch {
-		case indexOf(r.fields, f.Name) >= 0:
-			body.fields[f.Name] = f.Value
+		case indexOf(r.fields, name) >= 0:
+			body.fields[name] = raw
 			continue
 		case i < 0:
-			return body, order.UnknownField(f.Name, namesOf(slices.Concat(r.fields, r.query)))
-		case query.Has(f.Name):
-			return body, &order.FieldError{Field: f.Name, Err: fmt.Errorf("both the query and the body have %s; expected it once", quote(f.Name))}
+			return body, order.UnknownField(name, namesOf(slices.Concat(r.fields, r.query)))
+		case query.Has(name):
+			err := fmt.Errorf("both the query and the body have %s; expected it once", quote(name))
+			return body, &order.FieldError{Field: name, Err: err}
 		}
-		text, err := r.query[i].QueryText(f.Value)
+		text, err := r.query[i].QueryText(raw)
 		if err != nil {
 			return body, err
 		}
-		if string(f.Value) != "null" || r.query[i].Clears || r.method == http.MethodDelete { // a null ID must not delete any tenant with the name
-			query.Set(f.Name, text)
+		// A null ID must not delete any tenant with the name.
+		if string(raw) != "null" || r.query[i].Clears || r.Method == http.MethodDelete {
+			query.Set(name, text)
 		}
 	}
 	req.URL.RawQuery = query.Encode()
 	return body, nil
 }
 
+// takeShown returns nil unless a body is a response that the caller writes back, as schema_version or etag tells. Then
+// it takes out the fields that only responses have. In any other body they are mistakes, such as domains for domain.
+func (r *endpoint) takeShown(fields map[string]jsontext.Value) map[string]jsontext.Value {
+	if r.shown == nil || r.Method == http.MethodGet || r.Method == http.MethodDelete ||
+		fields["schema_version"] == nil && fields["etag"] == nil {
+		return nil
+	}
+	shown := map[string]jsontext.Value{}
+	for _, name := range slices.Concat(order.FieldNames(r.shown.Result), order.FieldNames(r.Result)) {
+		raw := fields[name]
+		isParameter := indexOf(r.query, name) >= 0 || indexOf(r.fields, name) >= 0
+		if raw != nil && (!isParameter || name == "state" && isOutcome(raw)) {
+			shown[name] = raw
+			delete(fields, name)
+		}
+	}
+	return shown
+}
+
+// isOutcome reports whether a state is that of TenantView, which says whether the directory has the tenant.
+func isOutcome(state jsontext.Value) bool {
+	name := strings.Trim(string(state), `"`)
+	return name == tenant.Known.String() || name == tenant.Inactive.String()
+}
+
 // checkForm refuses a form without which a request would do something else than it means.
-func (r *route) checkForm(text string, query url.Values) error {
+func (r *endpoint) checkForm(text string, query url.Values) error {
 	form, names := readForm(text), namesOf(r.query)
-	if r.method == http.MethodPost { // also if the route has no dry run
+	if r.Method == http.MethodPost { // also if the route has no dry run
 		names = append(names, dryRunParameter)
 	}
 	for _, name := range names {
@@ -124,7 +171,7 @@ func (r *route) checkForm(text string, query url.Values) error {
 			if name == dryRunParameter {
 				return isDry || err != nil // false means what happens anyway
 			}
-			return name == "tenant" || given != "" && r.method == http.MethodPost
+			return name == "tenant" || given != "" && r.Method == http.MethodPost
 		}
 		if slices.ContainsFunc(form[name], matters) && !query.Has(name) {
 			return &order.FieldError{Field: name, Err: fmt.Errorf("%s is in a form; expected it in the query, or in a JSON body", quote(name))}
@@ -150,7 +197,7 @@ func readForm(text string) url.Values {
 }
 
 // checkFilters refuses a known parameter that is malformed, and another word for the tenant. Without it, the response could have the bills of all tenants.
-func (r *route) checkFilters(raw string) error {
+func (r *endpoint) checkFilters(raw string) error {
 	query, _ := url.ParseQuery(raw) // the loop finds what is malformed
 	for _, name := range [...]string{"tenant", "tenants"} {
 		if given := query[name]; indexOf(r.query, name) >= 0 && len(given) > 1 && given[0] == "" {
@@ -187,15 +234,15 @@ func isMeantAsJSON(r *http.Request, body []byte) bool {
 		bytes.Contains(body[:min(len(body), 8)], []byte("{")) // also after a byte order mark or a quote
 }
 
-func indexOf(list []parameter, name string) int {
-	return slices.IndexFunc(list, func(p parameter) bool { return p.Name == name })
+func indexOf(list []order.Param, name string) int {
+	return slices.IndexFunc(list, func(p order.Param) bool { return p.Name == name })
 }
 
-func (r *route) checkQuery(raw string) (url.Values, error) {
+func (r *endpoint) checkQuery(raw string) error {
 	// Query() would silently ignore what it cannot parse.
 	query, err := url.ParseQuery(raw)
 	if err != nil {
-		return nil, errors.New("the query is malformed; expected NAME=VALUE, joined by &")
+		return errors.New("the query is malformed; expected NAME=VALUE, joined by &")
 	}
 	for name, values := range query {
 		switch _, notBool := value.Bool(values[0]); {
@@ -209,13 +256,13 @@ func (r *route) checkQuery(raw string) (url.Values, error) {
 			err = fmt.Errorf("parameter %q is %s; expected 1 or 0", dryRunParameter, quote(values[0]))
 		}
 		if err != nil {
-			return nil, &order.FieldError{Field: name, Err: err}
+			return &order.FieldError{Field: name, Err: err}
 		}
 	}
-	return query, nil
+	return nil
 }
 
-func namesOf(list []parameter) (names []string) {
+func namesOf(list []order.Param) (names []string) {
 	for _, p := range list {
 		names = append(names, p.Name)
 	}
@@ -225,12 +272,6 @@ func namesOf(list []parameter) (names []string) {
 // dryRunParameter is the query parameter that prevents a change and only
 // returns its result.
 const dryRunParameter = "dry_run"
-
-// isDryRun reports whether the request must not change anything.
-func isDryRun(r *http.Request) bool {
-	dry, _ := value.Bool(r.URL.Query().Get(dryRunParameter)) // checkQuery has checked it
-	return dry
-}
 
 // noRedirects responds with 404 to paths that http.ServeMux would redirect. A
 // change must not be sent to another address than the client has used.

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"net/http"
-	"strconv"
 	"time"
 
 	"jetway/app/hosts"
@@ -88,52 +87,70 @@ type TenantRoute struct {
 // topTenantsMax is the largest number of tenants in the list.
 const topTenantsMax = 1000
 
-func (s *Server) tenant(w http.ResponseWriter, r *http.Request) {
-	withDay, err := boolParameter(r, "day")
-	if err != nil {
-		respondError(w, http.StatusBadRequest, err.Error())
-		return
+// tenantOps returns the routes that show tenants with their figures. Package order has those that change them.
+func (s *Server) tenantOps() []*order.Op {
+	return []*order.Op{
+		order.Get("/tenants", "a page of the tenants, the state of their directory, and the busiest ones", s.tenants).
+			ForTenants().Does(order.SlowRead),
+		order.Get("/tenants/known", "all known tenants, as a tenants file without their hosts and orders", s.knownTenants).
+			ForTenants().Does(order.SlowRead).As(csvType),
+		order.Get("/tenants/{tenant}", "one tenant: id, state, plan, hosts, settings, where its requests go, its quotas, "+
+			"and its figures of the last hour", s.tenant).For(order.SignUpCode | order.OneTenant),
 	}
-	v, err := s.deps.Tenant(r.Context(), r.PathValue("tenant"))
-	if err != nil {
-		respondError(w, http.StatusUnprocessableEntity, err.Error())
-		return
+}
+
+const csvType = "text/csv; charset=utf-8"
+
+func (s *Server) knownTenants(c *order.Call, _ *none) (*none, error) {
+	c.SetHeader("Content-Type", csvType)
+	c.Respond = func(w http.ResponseWriter) {
+		if err := s.deps.WriteKnownTenants(w); err != nil {
+			panic(http.ErrAbortHandler) // cuts the response off, so that it is not taken for the complete list
+		}
 	}
-	v.SchemaVersion, v.Routes = SchemaVersion, nonNil(v.Routes)
-	if s.addFigures(r.Context(), &v, withDay); withDay {
+	return nil, nil
+}
+
+type tenantRequest struct {
+	Name string `path:"tenant"`
+	Day  bool   `query:"day" doc:"also return the last 24 hours, and why it suffers"`
+}
+
+func (s *Server) tenant(c *order.Call, in *tenantRequest) (*TenantView, error) {
+	if operatorOf(c.Request).scope == order.ScopeOneTenant {
+		return s.ownState(c, in)
+	}
+	v, err := s.deps.Tenant(c, in.Name)
+	if err != nil {
+		return nil, err
+	}
+	v.Routes = nonNil(v.Routes)
+	if s.addFigures(c, &v, in.Day); in.Day {
 		v.Trouble = s.troublesByName()[v.Name]
 	}
 	if v.ETag != "" {
-		w.Header().Set("ETag", v.ETag)
+		c.SetHeader("ETag", v.ETag)
 	}
 	if v.State == tenant.Unknown.String() && s.suggestions.allow(time.Now()) { // sign-up code asks for many free names
-		if v.Warnings, _ = s.unknownTenantWarnings(r.Context(), r.PathValue("tenant")); v.Warnings == nil {
+		if v.Warnings, _ = s.unknownTenantWarnings(c, in.Name); v.Warnings == nil {
 			v.Warnings = s.similarTenantWarnings(v.Name)
 		}
 	}
-	respondJSON(w, http.StatusOK, v)
+	return &v, nil
 }
 
-func (s *Server) tenants(w http.ResponseWriter, r *http.Request) {
-	top := 20
-	if text := r.URL.Query().Get("top"); text != "" {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 0 || n > topTenantsMax {
-			respondError(w, http.StatusBadRequest, "parameter \"top\" is "+quote(text)+"; expected a number up to 1000")
-			return
-		}
-		top = n
+func (s *Server) tenants(c *order.Call, in *struct {
+	Top int `query:"top" default:"20" max:"1000" doc:"number of busiest tenants to return"`
+	order.TenantQuery
+}) (_ *TenantsOverview, err error) {
+	v := s.deps.Tenants(in.Top)
+	v.Plans, v.Top, v.Floods = s.deps.Router.Table().Tenants().PlanNames(), nonNil(v.Top), nonNil(v.Floods)
+	if query := c.Request.URL.Query(); len(query) == 1 && query.Has("top") {
+		return &v, nil
 	}
-	v := s.deps.Tenants(top)
-	v.Plans = s.deps.Router.Table().Tenants().PlanNames()
-	if query := r.URL.Query(); len(query) != 1 || !query.Has("top") {
-		page, err := order.TenantList().Run(s.callOf(r))
-		if err != nil {
-			respondRefusal(w, err)
-			return
-		}
-		v.TenantPage = page.(*order.TenantListing).TenantPage
+	if in.Suffering || in.Details {
+		in.Troubles = s.troublesByName()
 	}
-	v.SchemaVersion, v.Top, v.Floods = SchemaVersion, nonNil(v.Top), nonNil(v.Floods)
-	respondJSON(w, http.StatusOK, v)
+	v.TenantPage, err = c.ListTenants(&in.TenantQuery)
+	return &v, refusal(http.StatusBadRequest, err)
 }

@@ -1,36 +1,32 @@
 package admin
 
 import (
-	"net/http"
-
 	"jetway/app/order"
 	"jetway/app/traffic"
 	"jetway/balancer"
 	"jetway/internal/problem"
 )
 
-// trafficRoutes lists the endpoints for the current traffic.
-func (s *Server) trafficRoutes() []route {
-	return []route{
-		{method: "GET", path: "/api/v1/traffic", public: true, summary: "requests per second of all load balancers together, by domain", handle: s.traffic,
-			query: []parameter{order.QueryParam[bool]("history", "also return the last five minutes by second")}, response: traffic.Traffic{}},
-		{method: "GET", path: "/api/v1/traffic/members", public: true, summary: "all members in a short form, with their state and requests per second", handle: s.memberTable, response: MemberTable{}},
-		{method: "GET", path: "/api/v1/dashboard", public: true, summary: "everything that the dashboard shows, in one response that can be up to 2 seconds old", handle: s.pageState, response: PageState{}},
+// trafficOps returns the routes for the current traffic.
+func (s *Server) trafficOps() []*order.Op {
+	return []*order.Op{
+		order.Get("/traffic", "requests per second of all load balancers together, by domain", s.traffic).
+			For(order.ThisMachine),
+		order.Get("/traffic/members", "all members in a short form, with their state and requests per second",
+			s.memberTable).For(order.ThisMachine),
+		order.Get("/dashboard", "everything that the dashboard shows, in one response that can be up to 2 seconds old",
+			s.pageState).For(order.ThisMachine),
 	}
 }
 
-func (s *Server) traffic(w http.ResponseWriter, r *http.Request) {
-	history, err := boolParameter(r, "history")
-	if err != nil {
-		respondError(w, http.StatusBadRequest, err.Error())
-		return
-	}
+func (s *Server) traffic(_ *order.Call, in *struct {
+	History bool `query:"history" doc:"also return the last five minutes by second"`
+}) (*traffic.Traffic, error) {
 	v := s.deps.Traffic.Latest()
-	v.SchemaVersion = SchemaVersion
-	if !history {
+	if !in.History {
 		v.History = nil
 	}
-	respondCompressed(w, r, v)
+	return &v, nil
 }
 
 // failingDomains returns the problems of the domains whose requests fail most. It leaves out those without a member that

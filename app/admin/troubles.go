@@ -84,11 +84,11 @@ func (s *Server) troublesByName() map[string]*order.Trouble {
 	return byName
 }
 
-// troublesOfPage responds with a part of PageState.
-func (s *Server) troublesOfPage(w http.ResponseWriter, r *http.Request) {
+// troublesOfPage returns a part of PageState.
+func (s *Server) troublesOfPage(r *http.Request) Troubles {
 	v := s.troubles()
 	if v.Tenants = v.Tenants[:min(len(v.Tenants), troublesOnPage)]; !isOperator(r) {
 		v.Tenants, v.UnknownNames = []order.Trouble{}, nil
 	}
-	respondJSON(w, http.StatusOK, v)
+	return v
 }

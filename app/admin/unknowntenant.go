@@ -18,8 +18,9 @@ import (
 // suggestionTimeout limits the wait for usage records that serve only a warning.
 const suggestionTimeout = 5 * time.Second
 
-// unknownTenantWarnings returns a warning with the nearest name if neither the directory, the configuration, an order nor
-// the usage of this month has a tenant. Otherwise it returns nil. hint is the end of the warning. It can wait for the directory and for peers.
+// unknownTenantWarnings returns a warning with the nearest name if neither the directory, the configuration nor an
+// order has a tenant; without a directory, the usage of this month counts too. Otherwise it returns nil. hint is the
+// end of the warning. It can wait for the directory and for peers.
 func (s *Server) unknownTenantWarnings(ctx context.Context, name string) (warnings []string, hint string) {
 	month, _ := usage.NewQuery("", "", time.Now()) // the defaults are valid
 	return s.unknownTenantWarningsIn(ctx, name, month, false)
@@ -32,7 +33,11 @@ func (s *Server) unknownTenantWarningsIn(ctx context.Context, name string, q usa
 	if err == nil && isKnown(&t) {
 		return nil, ""
 	}
-	known := s.namesInUse(ctx, q)
+	known := s.namesWithOrders()
+	// The usage of all tenants is a slow read. With a directory, neither a change nor the look at a free name needs it.
+	if isBill || !s.deps.Router.Table().Tenants().HasDirectory() {
+		known = append(known, s.namesWithUsage(ctx, q)...)
+	}
 	if slices.Contains(known, name) {
 		return nil, ""
 	}
@@ -84,15 +89,19 @@ func isKnown(t *TenantView) bool {
 	})
 }
 
-// namesInUse returns the tenants that have an order, or usage in the time of q.
-func (s *Server) namesInUse(ctx context.Context, q usage.Query) (names []string) {
+func (s *Server) namesWithOrders() (names []string) {
 	for o := range s.deps.Orders.Desk().Book.All() {
 		if record := o.Decode(); record.InEffect() {
 			names = append(names, record.Tenant)
 		}
 	}
+	return names
+}
+
+// namesWithUsage returns the tenants that have usage in the time of q.
+func (s *Server) namesWithUsage(ctx context.Context, q usage.Query) (names []string) {
 	if s.deps.Usage == nil {
-		return names
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, suggestionTimeout)
 	defer cancel()

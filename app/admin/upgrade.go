@@ -2,7 +2,8 @@ package admin
 
 import (
 	"net/http"
-	"time"
+
+	"jetway/app/order"
 )
 
 // UpgradeRequest says when and how to replace the process. It names no program and no
@@ -24,18 +25,11 @@ type UpgradeResult struct {
 	Took          float64 `json:"took_seconds"`
 }
 
-func (s *Server) upgrade(w http.ResponseWriter, r *http.Request) {
-	var order UpgradeRequest
-	if !decodeOptionalBody(w, r, &order) {
-		return
-	}
-	http.NewResponseController(w).SetWriteDeadline(time.Time{}) // the new process can need long to copy the sessions
-	result, err := s.deps.Upgrade(r.Context(), order)
+func (s *Server) upgrade(c *order.Call, in *UpgradeRequest) (*UpgradeResult, error) {
+	result, err := s.deps.Upgrade(c, *in)
 	if err != nil {
-		respondError(w, http.StatusConflict, err.Error())
-		return
+		return nil, refusal(http.StatusConflict, err)
 	}
-	s.awaitLastRequest(r.Context())
-	result.SchemaVersion = SchemaVersion
-	respondJSON(w, http.StatusOK, result)
+	s.awaitLastRequest(c)
+	return &result, nil
 }

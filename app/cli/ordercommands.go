@@ -86,7 +86,7 @@ func orderCommand(spec order.Command) *cobra.Command {
 					return notShownError(err)
 				}
 			}
-			if h := v.Header(); spec.PrintsValue {
+			if h := order.HeadOf(v); spec.PrintsValue {
 				printNotes(c.ErrOrStderr(), h.Notes)
 				h.Notes = nil
 			}

@@ -86,7 +86,7 @@ func (a *apiCall) send(method, path string, body any, into order.Response, notes
 		_, err = a.OutOrStdout().Write(text)
 	default:
 		print(a.OutOrStdout())
-		for _, note := range into.Header().Notes {
+		for _, note := range order.HeadOf(into).Notes {
 			fmt.Fprintln(notes, printable(note))
 		}
 	}

@@ -34,7 +34,7 @@ type MembersResponse struct {
 
 // NewMembersResponse returns the current state of members.
 func NewMembersResponse(hit []*balancer.Upstream, dry bool) *MembersResponse {
-	v := &MembersResponse{Head: Head{SchemaVersion: SchemaVersion}, DryRun: dry, Members: []balancer.MemberView{}}
+	v := &MembersResponse{DryRun: dry, Members: []balancer.MemberView{}}
 	now := time.Now().UnixNano()
 	for _, u := range hit {
 		v.Members = append(v.Members, u.Status(now).View())
@@ -49,6 +49,8 @@ type ofMember struct {
 	DryRun
 }
 
+func (in *ofMember) id() string { return strings.TrimPrefix(in.Domain+"/"+in.Member, "/") }
+
 // memberOps returns an Op for both forms of the path.
 func memberOps[In any](verb, summary string, do func(*Call, *In) (*MembersResponse, error)) []*Op {
 	return []*Op{Post("/members/{member}/"+verb, summary, do), Post("/members/{domain}/{member}/"+verb, summary, do)}
@@ -56,7 +58,7 @@ func memberOps[In any](verb, summary string, do func(*Call, *In) (*MembersRespon
 
 // changeMember gives an order for a member. r lacks the key.
 func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*MembersResponse, error) {
-	id := strings.TrimPrefix(in.Domain+"/"+in.Member, "/")
+	id := in.id()
 	var hit []*balancer.Upstream
 	err := c.Order(kind, func() (list []store.Record, err error) {
 		t, find := c.Table(kind), c.Router.FindMember
@@ -80,20 +82,26 @@ func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*Me
 		}
 		return list, nil
 	})
-	if errors.Is(err, balancer.ErrUnknownMember) {
-		return nil, &Refusal{http.StatusNotFound, problem.UnknownMember.Mark(err)}
-	} else if err != nil {
-		return nil, conflict(err)
+	if err != nil {
+		return nil, memberRefusal(err)
 	}
+	if len(hit) == 0 {
+		c.Note(id + " is not there now; the order for it has ended")
+	}
+	return c.changedMembers(id, verb, hit), nil
+}
+
+// changedMembers writes the change of members to the audit log, and returns their new state.
+func (c *Call) changedMembers(id, verb string, hit []*balancer.Upstream) *MembersResponse {
 	v := NewMembersResponse(hit, c.dryRun)
 	for _, m := range v.Members {
-		c.Audit().Str("code", "member_changed").Str("domain", m.Domain).Str("member", m.ID).Str("change", verb).Str("state", m.State).Msg("member changed by operator")
+		c.Audit().Str("code", "member_changed").Str("domain", m.Domain).Str("member", m.ID).Str("change", verb).
+			Str("state", m.State).Msg("member changed by operator")
 	}
 	if len(hit) == 0 {
 		c.Audit().Str("code", "member_changed").Str("member", id).Str("change", verb).Msg("member changed by operator")
-		c.Note(id + " is not there now; the order for it has ended")
 	}
-	return v, nil
+	return v
 }
 
 // keyOfAbsent returns that of the order for a member that has gone; empty: there is none, or the ID has one in several domains.

@@ -79,7 +79,8 @@ func moves() Kind {
 				}}
 		},
 		Ops: []*Op{Get("/moves", "tenants that move to another domain, and their progress", listMoves),
-			Post("/tenants/{tenant}/move", "move a tenant to another domain without breaking its sessions", moveTenant)},
+			Post("/tenants/{tenant}/move", "move a tenant to another domain without breaking its sessions", moveTenant).
+				OncePerKey()},
 		InEffect: movesInEffect,
 		OfTenant: amongAll(movesInEffect),
 		Warnings: func(e *Env) (list []problem.Problem) {

@@ -15,7 +15,6 @@ import (
 func (op *Op) targets(c *Call) (list []string) {
 	for _, p := range op.Params {
 		switch {
-		case op.Method == http.MethodGet:
 		case p.Name == "service" && c.Param(p) != "" && c.checkService(c.Param(p)) == nil:
 			list = append(list, "service "+c.Param(p))
 		case p.Name == "to" && c.Param(p) != "" && slices.Contains(c.domainNames(), c.Param(p)):
@@ -39,7 +38,7 @@ func upgradeBetweenError() error {
 
 // checkNotOvertaken is for a change that has succeeded. before has its targets at its beginning.
 func (op *Op) checkNotOvertaken(c *Call, before []string) error {
-	if op.Method == http.MethodGet || c.dryRun {
+	if c.dryRun {
 		return nil
 	}
 	if !c.Store.PassOn(c, &c.round) {

@@ -3,6 +3,7 @@ package order
 import (
 	"cmp"
 	"encoding"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"net/http"
@@ -27,7 +28,7 @@ import (
 // With names:"tenant", a name that nobody knows gets a warning, and an order first finds out who has the name now.
 //
 // An order takes each query parameter also as a field of a JSON body. With body in place of query, it is only there, has
-// no flag, and can have any type that JSON has.
+// no flag, and can have any type that JSON has. A json tag says the same, for a type that clients encode.
 //
 // A pointer is nil if the parameter is missing, and points to the zero value if it is empty or null. But an empty boolean
 // of the query counts as missing, and so does an empty number or duration unless the Op is a Patch.
@@ -42,25 +43,27 @@ type Param struct {
 	namesTenants            bool
 }
 
-func paramsOf(t reflect.Type, method string) (list []Param) {
+// paramsOf returns the parameters of an input. body is t if it describes a whole body.
+func paramsOf(t reflect.Type, method string) (list []Param, body reflect.Type) {
 	for _, f := range reflect.VisibleFields(t) {
 		tag := f.Tag.Get
-		p := Param{Name: cmp.Or(tag("path"), tag("query"), tag("header"), tag("body")), InPath: tag("path") != "", InHeader: tag("header") != "", InBody: tag("body") != "",
-			Type: f.Type, doc: tag("doc"), usual: tag("default"), least: tag("min"), most: tag("max"), field: f.Index, namesTenants: tag("names") == "tenant"}
+		p := Param{Name: cmp.Or(tag("path"), tag("query"), tag("header"), tag("body")), Type: f.Type, field: f.Index,
+			InPath: tag("path") != "", InHeader: tag("header") != "", InBody: tag("body") != "",
+			doc: tag("doc"), usual: tag("default"), least: tag("min"), most: tag("max"),
+			namesTenants: tag("names") == "tenant"}
+		if name, _, _ := strings.Cut(tag("json"), ","); p.Name == "" && name != "" && name != "-" {
+			p.Name, p.InBody, body = name, true, t
+		}
 		if f.Type.Kind() == reflect.Pointer {
 			p.Type = f.Type.Elem()
-			p.Clears = p.InBody || method == http.MethodPatch || p.Type.Kind() == reflect.String || p.Type.Kind() == reflect.Slice
+			canBeEmpty := p.Type.Kind() == reflect.String || p.Type.Kind() == reflect.Slice
+			p.Clears = p.InBody || method == http.MethodPatch || canBeEmpty
 		}
 		if p.Name != "" {
 			list = append(list, p)
 		}
 	}
-	return list
-}
-
-// QueryParam returns a parameter of a route that is no Op.
-func QueryParam[T any](name, doc string) Param {
-	return Param{Name: name, Type: reflect.TypeFor[T](), doc: doc}
+	return list, body
 }
 
 // InQuery reports whether it is a query parameter.
@@ -71,7 +74,7 @@ func (p Param) JSONType() string {
 	switch kind := p.Type.Kind(); {
 	case kind == reflect.Slice:
 		return "array"
-	case p.Type == reflect.TypeFor[time.Duration]() || reflect.PointerTo(p.Type).Implements(reflect.TypeFor[encoding.TextUnmarshaler]()):
+	case p.Type == reflect.TypeFor[time.Duration]() || isText(p.Type):
 		return "string"
 	case kind == reflect.Bool:
 		return "boolean"
@@ -91,8 +94,12 @@ func (p Param) QueryText(raw []byte) (string, error) {
 	case kind == "integer":
 		return string(raw), decodeField(raw, reflect.ValueOf(new(int64)).Elem(), p.Name)
 	case kind == "array" && raw[0] == '[':
+		var parts []jsontext.Value
+		if err := decodeField(raw, reflect.ValueOf(&parts).Elem(), p.Name); err != nil {
+			return "", err
+		}
 		var items []string
-		for i, part := range split(raw) {
+		for i, part := range parts {
 			item, err := p.itemText(part, p.Name+"["+strconv.Itoa(i)+"]")
 			if items = append(items, item); err != nil {
 				return "", err
@@ -119,6 +126,11 @@ func (p Param) itemText(raw []byte, name string) (string, error) {
 		err = badField(name, "is "+text.Quote(item)+"; expected one value")
 	}
 	return item, err
+}
+
+func textOf(raw []byte, name string) (s string, err error) {
+	err = decodeField(raw, reflect.ValueOf(&s).Elem(), name)
+	return s, err
 }
 
 // Usage describes the flag. A word in backquotes names its value.

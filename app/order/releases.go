@@ -117,13 +117,13 @@ func releases() Kind {
 					return nil, errors.New("the name is wrong; expected one line of at most 100 bytes")
 				}
 				return in.give(c, "start", (*release.Keeper).Start, release.Order{From: in.From, To: in.To, Name: in.Name, Steps: in.Steps, Every: in.Every, Stay: in.Stay, Force: in.Force})
-			}),
+			}).OncePerKey(),
 			Post(path+"advance", "add tenants to a release; without parameters those of its next step", func(c *Call, in *addedTenants) (*ReleaseList, error) {
 				if err := in.refuseEmptyChoice(c); err != nil {
 					return nil, err
 				}
 				return in.give(c, "advance", (*release.Keeper).Advance, release.Order{})
-			}),
+			}).OncePerKey(),
 			end("abort", "take a release back at once", (*release.Keeper).Abort),
 			end("finish", "give the new domain of a release all tenants of the old one", (*release.Keeper).Finish),
 		},

@@ -27,14 +27,19 @@ func signUps() Kind {
 	return Kind{
 		Ops: []*Op{
 			Post("/tenants", "create a tenant; 409 if its name, ID or a host is taken", createTenant).ForTenants().Creates(),
-			Patch(one, "change or rename a tenant; missing fields stay as they are", changeTenant).ForTenants(),
+			Patch(one, "change or rename a tenant; missing fields stay as they are", changeTenant).ForTenants().
+				WithBodyMax(tenantBodyMax),
+			Put(one, "like PATCH, but a missing plan, domain, hosts, issuer_ids or settings is cleared", replaceTenant).
+				ForTenants().WithBodyMax(tenantBodyMax),
 			Put(one+"/hosts/{host}", "give a tenant a host of its own", putHost).ForTenants().Creates(),
 			Delete(one+"/hosts/{host}", "take a host from a tenant", deleteHost).ForTenants(),
 			Get(one+"/keys", "the API keys of a tenant, without their secrets", listKeys).ForTenants(),
 			Post(one+"/keys", "make an API key for a tenant; only this response has its secret", addKey).ForTenants().Creates(),
 			Delete(one+"/keys/{sha256}", "revoke an API key of a tenant", deleteKey).ForTenants(),
-			Get("/stored-tenants", "all that the store has of its tenants, for an export", exportTenants),
-			Post("/stored-tenants", "add or replace many tenants in the store, also while another directory is in use", importTenants).WithBodyMax(16 << 20),
+			Get("/stored-tenants", "all that the store has of its tenants, for an export", exportTenants).
+				Does(SlowRead),
+			Post("/stored-tenants", "add or replace many tenants in the store, also while another directory is in use", importTenants).
+				WithBodyMax(16 << 20).OncePerKey(),
 		},
 		Deleted: func(e *Env, gone Deletions) { // of another directory, from which the store has a copy
 			for id, d := range gone {
@@ -236,15 +241,16 @@ func (in *aTenant) in(c *Call, w *stored.Draft) (*stored.Tenant, error) {
 	return t, nil
 }
 
-// changeOne changes a tenant that exists, and returns it as it is afterwards.
-func (c *Call) changeOne(in *aTenant, edit func(*stored.Tenant) error, then func(*stored.Tenant)) (t *stored.Tenant, err error) {
+// changeOne changes a tenant that exists, and returns it as it is afterwards. before and then can be nil.
+func (c *Call) changeOne(in *aTenant, edit func(*stored.Tenant) error, before func(*store.Batch),
+	then func(*stored.Tenant)) (t *stored.Tenant, err error) {
 	err = c.changeStored(func(w *stored.Draft) (err error) {
 		if t, err = in.in(c, w); err != nil {
 			return err
 		}
 		t.AnswerConflicts()
 		return edit(t)
-	}, nil, func() {
+	}, before, func() {
 		if then != nil {
 			then(t)
 		}
@@ -256,7 +262,6 @@ func createTenant(c *Call, in *struct {
 	Name string `query:"name" doc:"letters, digits, dots, hyphens and underscores"`
 	ID   int64  `query:"id" min:"1" max:"4611686018427387903" doc:"missing: one that no tenant has had"`
 	tenantFields
-	Call string `header:"Idempotency-Key" doc:"any text that is new for each sign-up; with another name it makes another tenant; a repeat with it, or with the same id, returns the tenant in place of 409, until that is deleted, loses its name in a conflict, or is imported elsewhere"`
 	DryRun
 }) (*TenantResult, error) {
 	if err := c.requireStore("add"); err != nil {
@@ -267,20 +272,23 @@ func createTenant(c *Call, in *struct {
 		return nil, err
 	}
 	var t *stored.Tenant
-	isRepeat := false
+	isRepeat, key := false, c.idempotencyKey() // the tenant keeps the key, so that this outlasts a receipt
 	err = c.changeStored(func(w *stored.Draft) (err error) {
-		t = w.CreatedBy(name, tenant.ID(in.ID), in.Call)
+		t = w.CreatedBy(name, tenant.ID(in.ID), key)
 		if isRepeat = t != nil; isRepeat {
 			return nil
 		}
-		if t, err = w.Create(name, tenant.ID(in.ID), in.Call); err != nil {
+		if t, err = w.Create(name, tenant.ID(in.ID), key); err != nil {
 			return err
 		}
 		t.NoteSignUp()
 		return in.apply(c, t)
 	}, func(b *store.Batch) {
-		switch {
-		case isRepeat:
+		if isRepeat {
+			c.leaveNoReceipt()
+			return
+		}
+		switch c.putReceipt(b, nil); {
 		case in.ID != 0 && in.State != nil && *in.State != tenant.Active && len(c.Store.Standings()) > 1:
 			c.Book.PutFirstState(b, t.Name, t.ID, *in.State, c.By)
 		default:
@@ -339,13 +347,19 @@ func (c *Call) noteOrderedPlaces(f *tenant.Found) {
 	}
 }
 
-func changeTenant(c *Call, in *struct {
+// tenantChange is the input of PATCH and PUT.
+type tenantChange struct {
 	aTenant
+	ID   int64   `query:"id" doc:"the ID that the tenant must have; it never changes"`
 	Name *string `query:"name" doc:"its new name; it keeps its ID, orders, keys, hosts and quota"`
 	tenantFields
 	Set []string `body:"set" doc:"changes single settings, each as KEY=VALUE; KEY= removes one"`
 	DryRun
-}) (*TenantResult, error) {
+
+	isWhole bool // it describes the whole tenant
+}
+
+func changeTenant(c *Call, in *tenantChange) (*TenantResult, error) {
 	if err := c.requireStore("set"); err != nil {
 		return nil, err
 	}
@@ -365,7 +379,12 @@ func changeTenant(c *Call, in *struct {
 	table := c.Router.Table()
 	was := table.Tenants().Peek(oldName)
 	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
-		if before, statesBefore = c.rowOfStored(t), c.statesOf(t); in.Name != nil {
+		before, statesBefore = c.rowOfStored(t), c.statesOf(t)
+		fields, err := in.changesTo(c, &before)
+		if err != nil {
+			return err
+		}
+		if in.Name != nil {
 			t.Rename(name)
 		}
 		if before.Paused && t.Name != before.Name { // its held requests would go on as those of a stranger
@@ -379,12 +398,12 @@ func changeTenant(c *Call, in *struct {
 				return conflict(&FieldError{"name", fmt.Errorf("the configuration has the host %s for %s, so it would lose that; first add such a host for %s beside it", address, before.Name, t.Name)})
 			}
 		}
-		if err := cmp.Or(c.checkGuardsFollow(before.Name, t.Name), in.apply(c, t)); err != nil {
+		if err := cmp.Or(c.checkGuardsFollow(before.Name, t.Name), fields.apply(c, t)); err != nil {
 			return err
 		}
-		noteLists(t, in.Hosts, in.IssuerIDs)
+		noteLists(t, fields.Hosts, fields.IssuerIDs)
 		return c.changeSettings(t, in.Set)
-	}, func(t *stored.Tenant) {
+	}, nil, func(t *stored.Tenant) {
 		if name != oldName {
 			c.Renamed(oldName, t.ID)
 		}

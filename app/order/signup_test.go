@@ -54,7 +54,7 @@ func storedTenantsIn(t *testing.T, s *store.Store) *Env {
 		DirectoryConfig: func() *directory.Config { return &directory.Config{Store: true} }}
 	e.Book, e.Stored = orders.NewBook(e.Store), stored.New(e.Store, new(tenant.PlanNumbers))
 	e.Book.Site.Store(new(""))
-	e.Add(deletions(), revocations())
+	e.Add(deletions(), revocations(), receipts())
 	e.Store.Handle(topicUsesStore, func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	tenants, _ := tenant.NewResolver(tenant.Config{}, e.Stored.Live)
 	var err error
@@ -297,7 +297,7 @@ func TestCrashWhileANameIsFreed(t *testing.T) {
 		}
 		created := len(disk.all)
 		for _, disk.isFull = range []bool{true, false} {
-			if _, err := c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { edit(t); return nil }, nil); (err != nil) != disk.isFull {
+			if _, err := c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { edit(t); return nil }, nil, nil); (err != nil) != disk.isFull {
 				t.Fatalf("%s: %v", what, err)
 			}
 		}

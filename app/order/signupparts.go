@@ -36,6 +36,14 @@ func putHost(c *Call, in *struct {
 	if err := c.requireStore("set --hosts"); err != nil {
 		return nil, err
 	}
+	if c.isRepeat() { // a receipt does not have the response, which can list a thousand hosts
+		c.noteRepeat()
+		t, err := c.changeOne(&aTenant{Tenant: in.Tenant}, func(*stored.Tenant) error { return nil }, nil, nil)
+		if err != nil {
+			return nil, err
+		}
+		return c.result(t), nil
+	}
 	had := false
 	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
 		had = hasHost(t, in.Host)
@@ -47,7 +55,7 @@ func putHost(c *Call, in *struct {
 			return inField("target", err)
 		}
 		return inField("host", err)
-	}, nil)
+	}, func(b *store.Batch) { c.putReceipt(b, nil) }, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +79,7 @@ func deleteHost(c *Call, in *aHost) (*TenantResult, error) {
 			t.RemoveUnknownHost(host)
 		}
 		return nil
-	}, nil)
+	}, nil, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +111,12 @@ type NewAPIKey struct {
 	Head
 	APIKey
 	Tenant string `json:"tenant"`
-	Secret string `json:"key,omitempty"` // nobody can show it again; missing: the caller has made it
+	Secret string `json:"key,omitempty"` // shown only once; missing: the caller has made it, or repeats a call
+}
+
+func (v NewAPIKey) withoutSecret() Response {
+	v.Secret = ""
+	return &v
 }
 
 func (e *Env) keysOf(t *stored.Tenant) []APIKey {
@@ -159,7 +172,7 @@ func parseKey(k APIKey) (tenant.Key, error) {
 func addKey(c *Call, in *struct {
 	aTenant
 	Name string `query:"name" doc:"what the key is for"`
-	Hash string `query:"sha256" doc:"that of a key which you have made, so that a repeat makes no second one; missing: Jetway makes one"`
+	Hash string `query:"sha256" doc:"that of a key which you have made; missing: Jetway makes one"`
 }) (*NewAPIKey, error) {
 	if err := c.requireStore("key add"); err != nil {
 		return nil, err
@@ -188,12 +201,12 @@ func addKey(c *Call, in *struct {
 			}
 		}
 		t.AddKey(k)
+		v.Tenant, v.APIKey = t.Name, APIKey{k.Hash.String(), k.Name, k.Created}
 		return nil
-	}, nil)
+	}, func(b *store.Batch) { c.putReceipt(b, v) }, nil)
 	if err != nil {
 		return nil, err
 	}
-	v.Tenant, v.Hash, v.Created, v.Name = t.Name, k.Hash.String(), k.Created, k.Name
 	c.Audit().Str("tenant", t.Name).Int64("tenant_id", int64(t.ID)).Stringer("sha256", k.Hash).Msg("operator gave a tenant an API key")
 	return v, nil
 }
@@ -217,7 +230,7 @@ func deleteKey(c *Call, in *struct {
 		}
 		t.RemoveKey(k.Hash)
 		return nil
-	}, func(*stored.Tenant) {
+	}, nil, func(*stored.Tenant) {
 		if r := Revocation(k.Hash, time.Now()); !c.IsRevoked()(k.Hash) {
 			r.Number, r.By = time.Now().UnixMilli(), c.By
 			c.Table(Revocations).Take(store.Here, r)

@@ -118,7 +118,7 @@ func isDomainInUse(tenants *tenant.Resolver, name string) (is bool) {
 func (e *Env) specialTenants(x *tenantFilter) []tenant.ID {
 	ids, tenants := slices.Collect(maps.Keys(x.conflicts)), x.table.Tenants()
 	add := func(name string) { ids = append(ids, tenants.IDInScan(name)) }
-	for name := range x.troubles {
+	for name := range x.Troubles {
 		add(name)
 	}
 	for name := range tenants.NamesInPlans() {
@@ -164,7 +164,7 @@ func (x *tenantFilter) matches(f *tenant.Found) bool {
 }
 
 func (x *tenantFilter) matchesBesideDomain(f *tenant.Found, o orders.Orders) bool {
-	if x.Conflicts && !x.conflicts[f.ID] || x.Suffering && x.troubles[string(f.Name())] == nil {
+	if x.Conflicts && !x.conflicts[f.ID] || x.Suffering && x.Troubles[string(f.Name())] == nil {
 		return false
 	}
 	if x.gonePlan != 0 && f.Plan != x.gonePlan || x.goneDomain != "" && !slices.Contains(x.table.Tenants().Domains(f), x.goneDomain) {

@@ -1,7 +1,6 @@
 package order
 
 import (
-	"net/http"
 	"slices"
 
 	"jetway/tenant"
@@ -23,7 +22,7 @@ type TenantQuery struct {
 	Suffering bool    `query:"suffering" doc:"only tenants whose requests are refused, fail or are slow"`
 	Details   bool    `query:"details" doc:"also return the plan in effect, the domains and the trouble of each"`
 
-	troubles map[string]*Trouble
+	Troubles map[string]*Trouble // the tenants that suffer, by name; for Suffering and Details
 }
 
 // TenantPage has tenants that the directory knows without a query, sorted by name.
@@ -32,26 +31,6 @@ type TenantPage struct {
 	Matching *int        `json:"matching,omitempty"` // on all pages
 	Before   int         `json:"before,omitempty"`   // on the pages before
 	Next     string      `json:"next,omitempty"`     // "after" for the next page; missing: this is the last one
-}
-
-// TenantListing is the response of TenantList.
-type TenantListing struct {
-	Head
-	TenantPage
-}
-
-// TenantList is the part of the route for all tenants that lists them.
-func TenantList() *Op {
-	return Get("", "", func(c *Call, q *TenantQuery) (*TenantListing, error) {
-		if (q.Suffering || q.Details) && c.Troubles != nil {
-			q.troubles = c.Troubles()
-		}
-		page, err := c.ListTenants(q)
-		if err != nil {
-			err = &Refusal{http.StatusBadRequest, err}
-		}
-		return &TenantListing{TenantPage: page}, err
-	})
 }
 
 // ListTenants returns a page. It looks at all tenants once, and keeps only a few pages of them.
@@ -85,7 +64,7 @@ func (e *Env) ListTenants(q *TenantQuery) (TenantPage, error) {
 		if f := tenants.Peek(name); f.Identity() != 0 {
 			row := e.RowOf(&f)
 			if q.Details {
-				row.PlanInEffect, row.ServedBy, row.Trouble = tenants.PlanName(name, f.Plan), filter.table.DomainsOf(&f), q.troubles[name]
+				row.PlanInEffect, row.ServedBy, row.Trouble = tenants.PlanName(name, f.Plan), filter.table.DomainsOf(&f), q.Troubles[name]
 			}
 			page.Tenants = append(page.Tenants, row)
 		}

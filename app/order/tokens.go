@@ -139,7 +139,12 @@ type TokenList struct {
 type NewToken struct {
 	Head
 	Token
-	Secret string `json:"token"`
+	Secret string `json:"token,omitempty"` // missing: this repeats a call
+}
+
+func (v NewToken) withoutSecret() Response {
+	v.Secret = ""
+	return &v
 }
 
 func tokenOf(r store.Record) Token {
@@ -272,7 +277,12 @@ func createToken(c *Call, in *struct {
 		}
 		r.Value += fmt.Sprintf(" %d %s %d %s", f.ID, f.Name(), f.Since, c.issuerOf(f.ID))
 	}
-	err := c.give(Tokens, store.Order{Turn: in.Name, Plan: func() ([]store.Record, error) {
+	v := &NewToken{Secret: secret}
+	describe := func() {
+		v.Token = tokenOf(c.Table(Tokens).Get(r.Key))
+		c.putReceipt(nil, v)
+	}
+	err := c.give(Tokens, store.Order{Turn: in.Name, Then: describe, Plan: func() ([]store.Record, error) {
 		if _, valid := c.tokensNamed(in.Name); len(valid) > 0 {
 			return nil, conflict(&FieldError{"name", fmt.Errorf("there is a token %s already; revoke it, or choose another name", text.Quote(in.Name))})
 		}
@@ -282,7 +292,6 @@ func createToken(c *Call, in *struct {
 	if err != nil {
 		return nil, err
 	}
-	v := &NewToken{Token: tokenOf(c.Table(Tokens).Get(r.Key)), Secret: secret}
 	c.Status = http.StatusCreated
 	c.Audit().Str("token", v.Name).Str("scope", string(v.Scope)).Str("tenant", v.Tenant).Msg("operator made a token")
 	return v, nil

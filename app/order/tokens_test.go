@@ -61,7 +61,7 @@ func TestTokenFollowsRenameAcrossDirectories(t *testing.T) {
 	if err := c.changeStored(func(w *stored.Draft) error { _, err := w.Create("acme", 1, ""); return err }, nil, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { t.Rename("bolt"); return nil }, nil); err != nil {
+	if _, err := c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { t.Rename("bolt"); return nil }, nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	ofStore := e.issuerOf(1)
@@ -99,7 +99,7 @@ func TestListedTokenHasPresentName(t *testing.T) {
 	}
 	signUp(1)
 	must(kind.Ops[0].Run(c))
-	must(c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { t.Rename("bolt"); return nil }, nil))
+	must(c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { t.Rename("bolt"); return nil }, nil, nil))
 	signUp(2)
 	for _, op := range kind.Ops[1:] { // list and revoke
 		r, err := op.Run(c)

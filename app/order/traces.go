@@ -45,7 +45,8 @@ func traces() Kind {
 			}}
 		},
 		Ops: []*Op{Get("/traces", "tenants whose requests are all traced", func(c *Call, _ *struct{}) (*TracedTenants, error) { return c.traced(), nil }),
-			Post("/tenants/{name}/trace", "trace all requests of a tenant for a while, on all peers", traceTenant)},
+			Post("/tenants/{name}/trace", "trace all requests of a tenant for a while, on all peers", traceTenant).
+				OncePerKey()},
 		Deleted: func(e *Env, gone Deletions) {
 			for _, f := range e.Tracer.Tenants.Followed() {
 				for id, d := range gone {

@@ -127,7 +127,7 @@ func (k kind) effect(n int) string {
 // TestEveryKindHasARow: a new kind of order needs a row in kinds, or a test of its own.
 func TestEveryKindHasARow(t *testing.T) {
 	paths := []string{"/cache/purge", "/tenants/t/id", "/config/decide", "/peers/lb/forget", "/tenants/t/orders/keep", "/tokens", "/tenants",
-		"/tenants/t/hosts/h/check", "/usage/fetch"} // have their own tests
+		"/tenants/t/hosts/h/check", "/usage/fetch", "/members/m/eject"} // have their own tests
 	for _, k := range kinds() {
 		on, _ := k.order(1)
 		paths = append(paths, strings.Fields(on)...)

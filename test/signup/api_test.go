@@ -113,7 +113,9 @@ func TestRefusalsAndRepeats(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
-	b.must(t, "POST", "/tenants", `{"name": "acme", "issuer_ids": ["org_1"], "hosts": [{"host": "shop.example", "target": "{tenant}.app.test/shop"}]}`, "Idempotency-Key", "first")
+	const first = `{"name": "acme", "issuer_ids": ["org_1"],
+		"hosts": [{"host": "shop.example", "target": "{tenant}.app.test/shop"}]}`
+	b.must(t, "POST", "/tenants", first, "Idempotency-Key", "first")
 	b.must(t, "POST", "/tenants", `{"name": "vip", "id": 7}`)
 	before := b.must(t, "GET", "/stored-tenants", "").text
 	for _, c := range []struct {
@@ -121,7 +123,8 @@ func TestRefusalsAndRepeats(t *testing.T) {
 		status        int
 		field, header string
 	}{
-		{"POST /tenants", `{"name": "acme"}`, 200, "", "Idempotency-Key first"},
+		{"POST /tenants", first, 200, "", "Idempotency-Key first"},
+		{"POST /tenants", `{"name": "b"}`, 422, "Idempotency-Key", "Idempotency-Key first"},
 		{"POST /tenants", `{"name": "vip", "id": 7}`, 200, "", ""},
 		{"POST /tenants", `{"name": "acme"}`, 409, "name", "Idempotency-Key second"},
 		{"POST /tenants", `{"name": "ACME"}`, 409, "name", ""},

@@ -19,8 +19,8 @@ func TestValuesInParameters(t *testing.T) {
 	f("GET", "config?short=Yes", 200, "short is true")
 	f("GET", "config?short=off", 200, "short is false")
 	f("GET", "config?short=", 200, "short is false")
-	f("GET", "config?short=maybe", 400, "expected 1 or 0")
+	f("GET", "config?short=maybe", 400, `"field": "short"`)
 	f("POST", "members/w2/eject?for=1d&dry_run=yes", 200, "")
 	f("POST", "members/w2/eject?for=1h+30min&dry_run=yes", 200, "")
-	f("POST", "members/w2/eject?for=2d&dry_run=yes", 422, "at most 24h")
+	f("POST", "members/w2/eject?for=2d&dry_run=yes", 422, "to 24h")
 }
