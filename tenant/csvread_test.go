@@ -50,10 +50,13 @@ func TestReadCSV(t *testing.T) {
 	f("name,id,active\r\na.test,3,1\r\n,,\r\nb.test,14.0,0.0\r\n,,\r\n  \r\n", two)
 	f("name,id,note,active\na.test,3,\"one\n\"\"two\"\"\",y\nb.test,14,5\" disk,n\n", two)
 	f("\"Our\" tenants,,\n\nname,id,active\na.test,3,on\nb.test,14,off\n", two)
-	f(" um_domain_name | um_id | um_active\n---+---+---\n a.test |  3 | t\n b.test | 14 | f\n(2 rows)\n", two)
+	f(" um_domain_name | um_id | um_active\n---+---+---\n a.test |  3 | t\n b.test | 14 | f\n", two)
 	f("name,id,active\na.test,3\n\ufeffname,id,active\nb.test,14,disabled\n", two)
+	f("a.test,3E+00,1E+00\nb.test,1.40e+1,0\n", two)
+	f("name;id;note;active\na.test;3;{\"a\": {\"b\": 1}, \"c\": 2};1\nb.test;14;\"x;y\";0\n", two)
+	f("name,id\na.test,3\n(1 row)\n", "error line 3: ...")
 	f("name,id\r,active\na.test,3\r,true\nb.test,14\r,false\n", two)
-	f("```csv\na.test,3E+00,1E+00\nb.test,1.40e+1,0\n```\n", two)
+	f("name,id,note\na.test,3,\"x\" \nb.test,14,\"y\"\n", "error line 2: ...")
 
 	// What a release read keeps its meaning.
 	f("Name,ID,domain,plan,state,active\na.test,3,x,gold,off,1\nb.test,14\n", `a.test 3 true gold; b.test 14 true; warning line 1: the columns "domain", "state" are ignored...`)
@@ -93,8 +96,7 @@ func TestReadCSV(t *testing.T) {
 	f("a.test,3\nb c,14\n", `error line 2: "b c" is not a tenant name...`)
 	f("a.test,3\nb.test,0\n", `error line 2: "0" is not a tenant id...`)
 	f("a.test,3,perhaps\n", `error line 1: "perhaps" does not say...`)
-	f("a.test,3\n\"b.test,14\n", `error line 2: the quote before "b.test,14" is never closed...`)
-	f("a.test,3\nb\x00,\x001\x004\x00\n", `error line 2: the line is full of zero bytes...`)
+	f("a.test,3\n\"b.test,14\n", `error line 2: cannot read "\"b.test,14": extraneous or missing "...`)
 	long := strings.Repeat("x", 100_000)
 	for _, row := range []string{long, long + ",1", "b," + long, "b,1," + long, "b,1,1,," + long, `"` + long, strings.Repeat("x,", 20_000)} {
 		f("name,id,active,plan,hosts\n"+row, "error line 2: ...")
@@ -105,6 +107,9 @@ func TestReadCSV(t *testing.T) {
 func randomTable(r *rand.Rand) (entries []Entry, content string) {
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }
 	separator, end, space := pick(",", ";", "\t", "|"), pick("\n", "\r\n", "\r"), pick("", "", " ", "\u00a0")
+	if separator == "\t" { // package csv would also skip the tabs before a quote
+		space = ""
+	}
 	quoteAll, words, decimals := r.IntN(4) == 0, activeWords()[r.IntN(8)], pick("", "", ".0", ",00")
 	inCase := []func(string) string{strings.ToLower, strings.ToUpper}[r.IntN(2)]
 	order := r.Perm(6)

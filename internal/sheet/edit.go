@@ -29,7 +29,7 @@ func NewEditor(content string, schema Schema) *Editor {
 	e := &Editor{Reader: NewReader(content, schema), head: -1, lineEnd: "\n"}
 	if strings.Contains(content, "\r\n") {
 		e.lineEnd = "\r\n"
-	} else if strings.Contains(content, "\r") && !e.scanner.hasLF {
+	} else if strings.Contains(content, "\r") && !strings.Contains(content, "\n") {
 		e.lineEnd = "\r"
 	}
 	if h := e.header; h != nil {
@@ -61,7 +61,8 @@ func (e *Editor) Next() (row int, removed bool) {
 			}
 			e.values(cells)
 		} else {
-			e.quoted = !slices.ContainsFunc(s.written, func(cell string) bool { return !strings.HasPrefix(cell, `"`) })
+			isPlain := func(cell string) bool { return !strings.HasPrefix(cell, `"`) }
+			e.quoted = !isPlain(s.row()) && !slices.ContainsFunc(s.written(), isPlain)
 			e.padded = e.padded || cells[len(cells)-1] == ""
 		}
 		if e.head < 0 {
@@ -110,25 +111,31 @@ func (e *Editor) addColumn(column int) {
 
 func (e *Editor) withCell(row string, at int, value string) string {
 	s := newScanner(row, e.scanner.separator)
-	s.hasLF = e.scanner.hasLF // or a carriage return between two cells would end the row
-	s.scanCells()             // it was read before, or written here
+	s.scanRow() // it was read before, or written here
 	empty := ""
 	if e.quoted {
 		empty = `""`
 	}
-	cells := s.written
+	cells := s.written()
 	for len(cells) <= at || e.padded && len(cells) < e.width {
 		cells = append(cells, empty)
 	}
 	if e.quoted || strings.ContainsAny(value, "\"#\r\n,;\t|") {
-		value = `"` + strings.ReplaceAll(value, `"`, `""`) + `"`
+		value = inQuotes(value)
 	}
 	cells[at] = value
+	for i, cell := range cells { // beside a cell in quotes, package csv takes no other quote
+		if strings.HasPrefix(value, `"`) && strings.Index(trim(cell), `"`) > 0 {
+			cells[i] = inQuotes(cell)
+		}
+	}
 	for !e.padded && len(cells) > 1 && cmp.Or(cells[len(cells)-1], empty) == empty {
 		cells = cells[:len(cells)-1]
 	}
 	return strings.Join(cells, string(s.separator))
 }
+
+func inQuotes(cell string) string { return `"` + strings.ReplaceAll(cell, `"`, `""`) + `"` }
 
 // Remove makes a comment of a row. Line breaks in its cells become spaces.
 func (e *Editor) Remove(row int) {

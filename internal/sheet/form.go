@@ -92,7 +92,7 @@ func (r *Reader) explainForm(s scanner) error {
 			}
 		}
 		if first == nil {
-			e := problem.Of(withCause(s.row(), err))
+			e := problem.Of(err)
 			first = &LineError{s.line, problem.New(fmt.Sprintf("this line is neither a header nor a %s: %s", r.schema.Row, e.What),
 				strings.TrimPrefix(e.Want+", or a header such as ", ", or ")+r.schema.names(r.schema.Unnamed, ","))}
 		}

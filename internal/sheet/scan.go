@@ -1,7 +1,9 @@
 package sheet
 
 import (
-	"fmt"
+	"bufio"
+	"encoding/csv"
+	"errors"
 	"strings"
 	"unicode"
 
@@ -9,40 +11,48 @@ import (
 	"jetway/internal/text"
 )
 
-// cellsMax is the largest number of cells in a row, which is that of spreadsheets.
-const cellsMax = 16384
-
-// scanner cuts a text into rows and cells, as RFC 4180 says. It also accepts
-// spaces around cells, quotes inside a cell that does not begin with one, and every line end.
+// scanner reads rows with package csv. It adds what that skips or does not tell: comments, and the place of each row.
 type scanner struct {
 	text      string
+	lines     string // text, or the result of withLineFeeds for it
 	separator byte
-	hasLF     bool // the text has a line feed
 	// quotedComments says that no value in the first column begins with "#", so such a cell is
 	// a comment that a spreadsheet has put in quotes.
 	quotedComments bool
 	at             int // where the next row begins
 	nextLine       int
 
+	csv  *csv.Reader // nil: the next row makes one
+	rest *bufio.Reader
+	read int // where rest is in lines
+
 	line       int // of the current row, from 1
 	start, end int // its place in text, without the line end
 	cells      []string
-	written    []string // the cells as they are in text
-	isComment  bool     // cells is empty, unless a spreadsheet has put the comment in quotes
-	err        error    // the row is malformed, and ends with its first line
+	isComment  bool  // cells is empty, unless a spreadsheet has put the comment in quotes
+	err        error // the row is malformed, and ends with its first line
 }
 
 func newScanner(text string, separator byte) scanner {
-	return scanner{text: text, separator: separator, hasLF: strings.Contains(text, "\n"), quotedComments: true, nextLine: 1}
+	return scanner{text: text, lines: text, separator: separator, quotedComments: true, nextLine: 1}
+}
+
+// withLineFeeds returns a text of the same length whose lines end as package csv expects.
+func withLineFeeds(text string) string {
+	switch {
+	case strings.Count(text, "\r") == strings.Count(text, "\r\n"):
+		return text
+	case !strings.Contains(text, "\n"):
+		return strings.ReplaceAll(text, "\r", "\n")
+	}
+	// A script that adds a column to a file of Windows leaves the old line end before it.
+	ends := strings.NewReplacer("\r\n", "\r\n", "\r,", " ,", "\r;", " ;", "\r\t", " \t", "\r|", " |", "\r", "\n")
+	return ends.Replace(text)
 }
 
 // next reads the next row that has content.
 func (s *scanner) next() bool {
 	for s.at < len(s.text) {
-		if s.text[s.at] == '\n' {
-			s.at, s.nextLine = s.at+1, s.nextLine+1
-			continue
-		}
 		s.scanRow()
 		if s.err != nil || s.isComment || !s.isBlank() {
 			return true
@@ -54,23 +64,71 @@ func (s *scanner) next() bool {
 func (s *scanner) row() string { return s.text[s.start:s.end] }
 
 func (s *scanner) scanRow() {
-	s.line, s.start, s.err = s.nextLine, s.at, nil
-	s.cells, s.written = s.cells[:0], s.written[:0]
-	first := s.skipSpaces(s.start)
-	s.isComment = strings.HasPrefix(s.text[first:], "#")
-	if !s.isComment {
-		s.err = s.scanCells()
-		s.isComment = s.err == nil && strings.HasPrefix(s.cells[0], "#") && (s.quotedComments || s.cannotBeRow())
+	s.line, s.start, s.cells, s.err = s.nextLine, s.at, nil, nil
+	line, _, _ := strings.Cut(s.lines[s.start:], "\n")
+	s.at = min(s.start+len(line)+1, len(s.lines))
+	content := s.unindented(line)
+	if s.isComment = strings.HasPrefix(content, "#"); !s.isComment && content != "" {
+		s.scanCells(s.start+len(line)-len(content), content)
 	}
-	if s.err != nil || len(s.cells) == 0 {
-		s.nextLine = s.line
-		s.end = s.endOfLine(s.start)
+	whole := s.lines[s.start:s.at]
+	s.end = s.start + len(strings.TrimSuffix(strings.TrimSuffix(whole, "\n"), "\r"))
+	s.nextLine += strings.Count(s.lines[s.start:s.end], "\n") + 1
+	if len(s.cells) > 0 {
+		s.isComment = strings.HasPrefix(s.cells[0], "#") && (s.quotedComments || s.cannotBeRow())
 	}
-	s.at = min(s.end+1, len(s.text))
-	if strings.HasPrefix(s.text[s.end:], "\r\n") {
-		s.at++
+}
+
+// scanCells reads the row that begins at first, with this line.
+func (s *scanner) scanCells(first int, line string) {
+	if s.csv == nil {
+		s.rest, s.read = bufio.NewReader(strings.NewReader(s.lines[first:])), first
+		s.csv = csv.NewReader(s.rest) // it reads from rest without a buffer of its own
+		s.csv.Comma, s.csv.FieldsPerRecord, s.csv.ReuseRecord = rune(s.separator), -1, true
+		s.csv.TrimLeadingSpace = s.separator != '\t'
 	}
-	s.nextLine++
+	s.rest.Discard(first - s.read)
+	// JSON in a cell has quotes. But with LazyQuotes, a cell whose quote is not closed would swallow the next rows.
+	s.csv.LazyQuotes = !s.hasQuotedCell(line)
+	before := s.csv.InputOffset()
+	cells, err := s.csv.Read()
+	if err != nil {
+		s.csv, s.err = nil, problem.New("cannot read "+text.Quote(trim(line))+": "+errors.Unwrap(err).Error(),
+			`quotes directly around a whole cell, and "" for one inside`)
+		return
+	}
+	s.read = first + int(s.csv.InputOffset()-before)
+	for i := range cells {
+		cells[i] = trim(cells[i])
+	}
+	s.at, s.cells = s.read, cells
+}
+
+func (s *scanner) hasQuotedCell(line string) bool {
+	for cell := range strings.SplitSeq(line, string(s.separator)) {
+		if strings.HasPrefix(trim(cell), `"`) {
+			return true
+		}
+	}
+	return false
+}
+
+// written returns the cells of the current row as they are in text.
+func (s *scanner) written() (cells []string) {
+	if len(s.cells) == 0 {
+		return nil
+	}
+	begins, lineBegins := s.start, s.end-len(s.unindentedRow())
+	current, _ := s.csv.FieldPos(0)
+	for i := 1; i < len(s.cells); i++ {
+		line, column := s.csv.FieldPos(i)
+		for ; current < line; current++ {
+			lineBegins += strings.IndexByte(s.lines[lineBegins:], '\n') + 1
+		}
+		ends := strings.LastIndexByte(s.text[:min(lineBegins+column-1, s.end)], s.separator)
+		cells, begins = append(cells, s.text[begins:ends]), ends+1
+	}
+	return append(cells, s.text[begins:s.end])
 }
 
 // cannotBeRow reports whether a row whose first cell begins with "#" is a comment, although values of that column can
@@ -84,88 +142,14 @@ func (s *scanner) isRemoved() bool {
 	return strings.HasPrefix(strings.TrimPrefix(s.unindentedRow(), `"`), removedMark)
 }
 
-func (s *scanner) unindentedRow() string { return s.text[s.skipSpaces(s.start):s.end] }
+func (s *scanner) unindentedRow() string { return s.unindented(s.row()) }
 
-func (s *scanner) scanCells() error {
-	for at := s.start; len(s.cells) < cellsMax; at = s.end + 1 {
-		var cell string
-		if open := s.skipSpaces(at); strings.HasPrefix(s.text[open:], `"`) {
-			var err error
-			if cell, err = s.scanQuoted(open); err != nil {
-				return err
-			}
-		} else {
-			s.end = s.endOfCell(at)
-			cell = s.text[at:s.end]
-		}
-		s.cells, s.written = append(s.cells, trim(cell)), append(s.written, s.text[at:s.end])
-		if s.end == len(s.text) || s.text[s.end] != s.separator {
-			return nil
-		}
-	}
-	return problem.New(fmt.Sprintf("the row has more than %d cells", cellsMax), "one row in each line")
+func (s *scanner) unindented(row string) string {
+	return strings.TrimLeftFunc(row, func(r rune) bool { return r != rune(s.separator) && isSpace(r) })
 }
 
-// scanQuoted reads the cell whose opening quote is at open.
-func (s *scanner) scanQuoted(open int) (string, error) {
-	at := open + 1
-	for {
-		n := strings.IndexByte(s.text[at:], '"')
-		if n < 0 {
-			return "", problem.New("the quote before "+text.Quote(s.text[open+1:s.endOfLine(open)])+" is never closed", "a quote at the end of the cell")
-		}
-		if at += n + 1; !strings.HasPrefix(s.text[at:], `"`) {
-			break
-		}
-		at++
-	}
-	cell := s.text[open+1 : at-1]
-	if s.end = s.endOfCell(at); trim(s.text[at:s.end]) != "" {
-		return "", problem.New("the quotes of "+text.Quote(s.text[open:s.endOfLine(open)])+" do not end with the cell", `a quote at the end of the cell, and "" for one inside`)
-	}
-	s.nextLine += strings.Count(cell, "\n") + strings.Count(cell, "\r") - strings.Count(cell, "\r\n")
-	return strings.ReplaceAll(cell, `""`, `"`), nil
-}
-
-func (s *scanner) endOfCell(at int) int {
-	for ; at < len(s.text); at++ {
-		switch s.text[at] {
-		case s.separator, '\n':
-			return at
-		case '\r':
-			// A script that adds a column to a file of Windows leaves the old line end before it.
-			if !s.hasLF || at+1 == len(s.text) || s.text[at+1] != s.separator {
-				return at
-			}
-		}
-	}
-	return at
-}
-
-func (s *scanner) endOfLine(at int) int {
-	for at = s.endOfCell(at); at < len(s.text) && s.text[at] == s.separator; {
-		at = s.endOfCell(at + 1)
-	}
-	return at
-}
-
-func (s *scanner) skipSpaces(at int) int {
-	for i, r := range s.text[at:] {
-		if r == '\r' || r == '\n' || r == rune(s.separator) || !isSpace(r) {
-			return at + i
-		}
-	}
-	return len(s.text)
-}
-
-// isBlank reports whether the row has nothing but separators, or is what programs draw
-// around a table: a rule, the fence of Markdown, Excel's "sep=;", the "(2 rows)" of psql.
+// isBlank reports whether the row has nothing but separators, or is a rule below the header.
 func (s *scanner) isBlank() bool {
-	row := trim(s.row())
-	if len(row) <= 5 && strings.HasPrefix(row, "sep=") || len(row) <= 7 && strings.HasPrefix(row, "```") ||
-		strings.HasPrefix(row, "(") && (strings.HasSuffix(row, " rows)") || row == "(1 row)") && len(s.cells) == 1 {
-		return true
-	}
 	for _, cell := range s.cells {
 		if strings.Trim(cell, "-+=:") != "" {
 			return false

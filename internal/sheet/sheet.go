@@ -62,20 +62,22 @@ type Reader struct {
 func NewReader(content string, schema Schema) *Reader {
 	r := &Reader{schema: schema, Values: make([]string, len(schema.Columns)), warned: map[string]bool{}}
 	const separators = ",;\t|"
-	for _, separator := range []byte(separators) {
-		if r.findForm(newScanner(content, separator)) {
+	start := newScanner(content, 0)
+	start.lines = withLineFeeds(content)
+	for _, start.separator = range []byte(separators) {
+		if r.findForm(start) {
 			return r
 		}
 	}
 	// Nothing fits. The message is about the separator that gives the most cells.
 	most := -1
-	for _, separator := range []byte(separators) {
-		s, cells := newScanner(content, separator), 0
+	for _, start.separator = range []byte(separators) {
+		s, cells := start, 0
 		for rows := 0; rows < titleRowsMax && s.next(); rows++ {
 			cells += max(0, len(s.cells)-1)
 		}
 		if cells > most {
-			most, r.scanner = cells, newScanner(content, separator)
+			most, r.scanner = cells, start
 		}
 	}
 	r.err = r.explainForm(r.scanner)
@@ -230,15 +232,7 @@ func (r *Reader) Fail(err error) {
 	} else if e := problem.Of(err); slices.ContainsFunc(r.Values, func(cell string) bool { return isNull(cell) && strings.Contains(e.What, text.Quote(cell)) }) {
 		err = problem.New(e.What, wantNoNull)
 	}
-	r.err = cmp.Or[error](r.err, &LineError{s.line, withCause(s.row(), err)})
-}
-
-// withCause names the cause of a mistake if an editor does not show it.
-func withCause(row string, err error) error {
-	if strings.Count(row, "\x00") > len(row)/3 {
-		return problem.New("the line is full of zero bytes: a part of the file is UTF-16, or is damaged", "one encoding, such as UTF-8")
-	}
-	return err
+	r.err = cmp.Or[error](r.err, &LineError{s.line, err})
 }
 
 // Err returns the first mistake, as a *LineError.
