@@ -1,11 +1,5 @@
 package pemfile
 
-import (
-	"fmt"
-
-	"jetway/internal/problem"
-)
-
 // Block is a whole block of a file.
 type Block struct {
 	Kind    string // such as "PUBLIC KEY"
@@ -15,18 +9,14 @@ type Block struct {
 }
 
 // Parse returns the whole blocks in a text of package text, for files with other keys than those of TLS. damage has an
-// error for each block that is not whole, and for the remains of one. They continue a sentence that begins with the file.
+// error for each block that is not whole. They continue a sentence that begins with the file.
 func Parse(content []byte) (whole []Block, damage []error) {
-	blocks, loose := parseBlocks(string(content))
-	for _, b := range blocks {
+	for _, b := range parseBlocks(string(content)) {
 		if b.damage != "" {
 			damage = append(damage, b.damageError())
 		} else {
 			whole = append(whole, Block{b.kind, b.line, b.headers, b.der})
 		}
-	}
-	if len(damage) == 0 && len(loose) > 0 {
-		damage = append(damage, problem.New(fmt.Sprintf("has what looks like a key in line %d, outside of all blocks", loose[0]), wholeBlock))
 	}
 	return whole, damage
 }

@@ -1,8 +1,7 @@
 // Package pemfile reads certificates and private keys, as people get and join them.
 //
-// A chain is read whole or not at all, and can be in any order. For another format than
-// PEM, the error has the command that converts it. What a file has and nobody uses is
-// returned as notes, which "jetway check" shows as warnings.
+// A chain is read whole or not at all, and can be in any order.
+// What a file has and nobody uses is returned as notes, which "jetway check" shows as warnings.
 package pemfile
 
 import (
@@ -76,9 +75,6 @@ func ReadAuthorities(path string) (pool *x509.CertPool, notes []*Error, err erro
 	if len(notes) == len(blocks) {
 		return nil, nil, noCertificate(path, blocks)
 	}
-	if len(notes) == 0 && hasRemains(path) {
-		notes = append(notes, &Error{path, problem.New("has what looks like a certificate outside of all blocks, which is ignored", wholeBlock)})
-	}
 	if now := time.Now(); len(unfit) == 0 && periods.HaveEnded(now) {
 		unfit = append(unfit, &Error{path, problem.New("can verify nothing, because its last certificate has expired on "+periods.Around(now).End.UTC().Format(time.DateOnly), "a valid one")})
 	}
@@ -105,14 +101,8 @@ func noCertificate(path string, blocks []block) error {
 		if _, err := x509.ParseCertificate(b.der); err != nil {
 			return &Error{path, problem.New(fmt.Sprintf("contains no certificate that can be used; the block %s fails with %q", b, err), "a certificate that follows RFC 5280")}
 		}
-	case b.kind == "PKCS7":
-		return &Error{path, convertible(path, "is PKCS #7 (.p7b)", "openssl pkcs7 -print_certs -in FILE -out NEW")}
-	case b.kind == "TRUSTED CERTIFICATE" && len(blocks) > 1: // x509 would keep only the first
-		return &Error{path, convertible(path, "has certificates with trust settings of OpenSSL, and without these the rejected ones would count too", "openssl storeutl -certs -out NEW FILE")}
-	case b.kind == "TRUSTED CERTIFICATE":
-		return &Error{path, convertible(path, "has a certificate with trust settings of OpenSSL", "openssl x509 -in FILE -out NEW")}
 	}
-	return &Error{path, problem.New(fmt.Sprintf("contains no certificate that can be used, but a block %s", b), "one or more certificates in PEM format")}
+	return &Error{path, problem.New(fmt.Sprintf("contains no certificate that can be used, but a block %s", b), "certificates in "+plainPEM)}
 }
 
 func damaged(path string, b *block) error { return &Error{path, b.damageError()} }
@@ -321,12 +311,10 @@ func readKey(path string) (crypto.Signer, *block, []block, error) {
 	}
 	b := &blocks[at]
 	switch {
-	case b.encrypted || b.kind == "ENCRYPTED PRIVATE KEY":
-		return nil, nil, nil, &Error{path, convertible(path, "is encrypted with a password", "openssl pkey -in FILE -out NEW")}
+	case b.headers["DEK-Info"] != "" || b.kind == "ENCRYPTED PRIVATE KEY":
+		return nil, nil, nil, &Error{path, problem.New("is encrypted with a password", plainPEM)}
 	case b.damage != "":
 		return nil, nil, nil, damaged(path, b)
-	case b.kind == "OPENSSH PRIVATE KEY":
-		return nil, nil, nil, &Error{path, convertible(path, "is a key of OpenSSH (one of the type Ed25519 cannot be converted)", "cp FILE NEW && ssh-keygen -p -N '' -m PKCS8 -f NEW")}
 	}
 	if key, err := x509.ParsePKCS1PrivateKey(b.der); err == nil {
 		return key, b, blocks, nil

@@ -75,7 +75,7 @@ func TestReadPair(t *testing.T) {
 	h, m, r, key := host.pem, middle.pem, root.pem, host.keyPEM
 	all := h + m + r
 	for _, chain := range []string{all, r + m + h, m + h + r + m, h + strings.TrimSpace(m) + r, h + "\ufeff" + m + r, "\ufeff" + all, key + all,
-		strings.ReplaceAll(all, "\n", "\r"), strings.ReplaceAll(all, "\n", " \r\n  "), strings.ReplaceAll(all, "\n", `\n`), strings.ReplaceAll(all, "\n", " "),
+		strings.ReplaceAll(all, "\n", "\r"), strings.ReplaceAll(all, "\n", " \r\n  "),
 		strings.TrimSpace(h) + "\ufeff" + m + r, "Bag Attributes\n  name: x\n" + h + "------ issuers ------\n" + m + r, all + "# " + strings.ReplaceAll(other.pem, "\n", "\n# ")} {
 		f(chain, "\ufeff"+key, whole)
 		if leaves, err := ReadLeaves("c.crt"); err != nil || len(leaves) != 1 || !leaves[0].Equal(host.certificate) {
@@ -92,8 +92,9 @@ func TestReadPair(t *testing.T) {
 	f(h+strings.Join(lines[:3], "")+r, key, line+"has no end")
 	f(h+strings.Join(lines[:3], ""), key, line+"has no end")
 	f(h+lines[0]+strings.Join(lines[2:], ""), key, line+"has lost or gained lines")
-	f(h+lines[0]+"?"+strings.Join(lines[1:], ""), key, line+"is not valid base64")
+	f(h+lines[0]+"?"+strings.Join(lines[1:], ""), key, line+"is not valid PEM")
 	f(h+strings.Join(lines[1:], ""), key, "has no beginning")
+	f(h+strings.ReplaceAll(m, "\n", " "), key, line+"is not valid PEM")
 	f(m+strings.ReplaceAll(h, "CERTIFICATE", "TRUSTED CERTIFICATE"), key, `the block "TRUSTED CERTIFICATE" in line`)
 	f(encode("CERTIFICATE", []byte{0x30, 0})+m, key, `the block "CERTIFICATE" in line 1 cannot be read: x509:`)
 	short, _ := ecdsa.GenerateKey(elliptic.P224(), rand.Reader)
@@ -104,16 +105,11 @@ func TestReadPair(t *testing.T) {
 	f(key, all, `"c.crt" contains no certificate that can be used, but a block "PRIVATE KEY" in line 1`)
 	f(all, all, `"k.key" contains no private key`)
 
-	const decrypt = `"k.key" is encrypted with a password; expected PEM without a password; convert it with: openssl pkey -in k.key -out k.key.pem`
+	const decrypt = `"k.key" is encrypted with a password; expected PEM without a password`
 	f(all, encode("ENCRYPTED PRIVATE KEY", []byte{1}), decrypt)
 	f(all, string(pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-128-CBC,00"}, Bytes: []byte{1}})), decrypt)
-	f(string(host.certificate.Raw), key, "is a certificate in DER; expected PEM without a password; convert it with: openssl x509 -inform DER -in c.crt -out c.crt.pem")
-	f(string(host.certificate.Raw)+string(host.certificate.Raw), key, "has several certificates in DER; expected PEM without a password; convert it with: openssl storeutl -certs -out c.crt.pem c.crt")
-	keyDER, _ := pem.Decode([]byte(key))
-	f(all, string(keyDER.Bytes), "openssl pkey -inform DER")
-	f("\x30\x82\x09\x00\x02\x01\x03\x30\x82\x08\x00\x06\x09\x2a\x86\x48", key, "is PKCS #12 (.pfx, .p12); expected PEM without a password; convert it with: openssl pkcs12")
-	f("\xfe\xed\xfe\xed\x00\x00\x00\x02", key, "is a Java key store (JKS); expected PEM without a password; convert it with: keytool -importkeystore")
-	f(encode("PKCS7", []byte{1}), key, "openssl pkcs7 -print_certs")
+	f(string(host.certificate.Raw), key, "contains no certificate and no key; expected PEM")
+	f(encode("PKCS7", []byte{1}), key, "pkcs7 -print_certs")
 	f("", key, "contains no certificate and no key")
 }
 
@@ -197,7 +193,6 @@ func TestReadAuthorities(t *testing.T) {
 	f(a.pem+"#"+b.pem, 1, a) // an authority that was switched off stays so
 	f(a.pem+"old: "+b.pem, 1, a)
 	f(a.pem+strings.ReplaceAll(b.pem, "-----", "—–"), 1, a)
-	f(a.pem+string(b.certificate.Raw), 1, a)
 }
 
 func TestExpiredAuthority(t *testing.T) {
@@ -221,9 +216,6 @@ func TestAuthorityThatVerifiesNothing(t *testing.T) {
 	if _, notes, err := ReadAuthorities(write(t, path, encode(certificateKind, der))); err != nil || len(notes) != 1 || !strings.Contains(notes[0].Error(), "can verify nothing") {
 		t.Errorf("%v, %v", notes, err)
 	}
-	if _, _, err := ReadAuthorities(write(t, path, strings.Repeat(encode("TRUSTED CERTIFICATE", der), 2))); !strings.Contains(err.Error(), "storeutl") {
-		t.Errorf("the command would lose one: %v", err)
-	}
 }
 
 func TestWhyGoRefusesCertificate(t *testing.T) {
@@ -237,23 +229,11 @@ func TestWhyGoRefusesCertificate(t *testing.T) {
 func FuzzBlocks(f *testing.F) {
 	f.Add("x\n" + encode("CERTIFICATE", []byte{0x30, 0}) + "-----BEGIN A-----\nk: v\n\nAA==\n-----END A-----")
 	f.Fuzz(func(t *testing.T, content string) {
-		otherFormat([]byte(content), "f")
-		blocks, _ := parseBlocks(content)
+		blocks := parseBlocks(content)
 		if b, _ := pem.Decode([]byte(content)); b != nil && b.Type == certificateKind && strings.HasPrefix(content, "-----BEGIN CERTIFICATE-----\n") && len(blocks) == 0 {
 			t.Fatal("a block is lost")
 		}
 	})
-}
-
-// TestConversionOverwritesNothing: a certificate and its key often differ only in their extensions.
-func TestConversionOverwritesNothing(t *testing.T) {
-	t.Chdir(t.TempDir())
-	for _, name := range []string{"site.pem", "site.cer.pem", "site.cer-2.pem", "site.cer.p12"} {
-		write(t, name, "")
-	}
-	if err := convertible("site.cer", "is other", "FILE P12 NEW"); !strings.HasSuffix(err.Error(), "site.cer site.cer-2.p12 site.cer-3.pem") {
-		t.Error(err)
-	}
 }
 
 // asVersion1 signs a certificate anew, without its version and extensions.

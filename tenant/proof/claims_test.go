@@ -185,9 +185,10 @@ func TestNoKeyIsDroppedSilently(t *testing.T) {
 		return `{"keys": [` + asJWK(a) + "," + strings.Replace(asJWK(b), old, new, 1) + "]}"
 	}
 	for _, c := range [][2]string{
-		{first + "  " + strings.ReplaceAll(second, "\n", "\n\t"), "2 keys"}, {strings.TrimSpace(first) + second, "2 keys"}, {first + strings.ReplaceAll(second, "\n", `\n`), "2 keys"},
-		{first + lines[0] + lines[1], "in line 4 has no end"}, {first + lines[1] + lines[2], "has no beginning"}, {first + lines[1], "in line 4, outside"},
-		{first + strings.ReplaceAll(second, "-----", "—–"), "in line 5, outside"}, {first + asJWK(b), "in line 4, outside"}, {first + lines[0] + lines[1][8:] + lines[2], "no usable public key in line 4"},
+		{first + "  " + strings.ReplaceAll(second, "\n", "\n\t"), "2 keys"}, {strings.TrimSpace(first) + second, "2 keys"},
+		{first + strings.ReplaceAll(second, "\n", `\n`), "in line 4 is not valid PEM"},
+		{first + lines[0] + lines[1], "in line 4 has no end"}, {first + lines[1] + lines[2], "has no beginning"}, {first + lines[1], "in line 4 has no beginning"},
+		{first + strings.ReplaceAll(second, "-----", "—–"), "in line 5 has no beginning"}, {first + asJWK(b), "in line 4, outside"}, {first + lines[0] + lines[1][8:] + lines[2], "no usable public key in line 4"},
 		{first + "# " + strings.ReplaceAll(second, "\n", "\n# "), "1 keys []"}, {"From https://login.example.com/realms/acme/protocol/openid-connect/certs\n" + first, "1 keys []"},
 		{set(b.jwk.X[:9], b.jwk.X[:9]+" "), "2 keys"}, {`{"keys": [` + asJWK(a) + `], "keys": [` + asJWK(b) + "]}", "2 keys"},
 		{set(`"kid":"2"`, `"kid":2`), "number 2 has a kid that is no text"}, {set(b.jwk.X, b.jwk.X[4:]), "number 2 has a value that is missing"},

@@ -280,6 +280,10 @@ func parseKeysFile(data []byte) (list keyList, err error) {
 	}
 	var blocks []pemfile.Block
 	blocks, list.ignored = pemfile.Parse(data)
+	if before, _, hasJWK := bytes.Cut(data, []byte(`"kty"`)); hasJWK {
+		what := fmt.Sprintf("has a JWK in line %d, outside of all blocks", 1+bytes.Count(before, []byte("\n")))
+		list.ignored = append(list.ignored, problem.New(what, "either JWKS or PEM"))
+	}
 	for _, b := range blocks {
 		k := newKey(jwk{}, publicKeyIn(b.DER))
 		if k == nil && strings.Contains(b.Kind, "PRIVATE") {
