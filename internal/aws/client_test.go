@@ -99,7 +99,7 @@ func TestCredentials(t *testing.T) {
 		}
 	}
 	f(Config{}, "ROLEKEY1, secret, the role jetway-role")
-	token := writeFile(t, home+"/token", "file token\n")
+	token := writeFile(t, home+"/token", "file token")
 	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", address+"/pod")
 	t.Setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", token)
 	f(Config{}, "pod, file token, the role of this container")
@@ -144,49 +144,6 @@ sso_start_url = `+address+"\n"))
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "es")
 	f(Config{}, "env, es, AWS_ACCESS_KEY_ID of the environment")
 	f(Config{AccessKey: "own", SecretKey: "os"}, "own, os, the access_key of the configuration")
-}
-
-// TestStrangeCredentials: no response of a service for credentials ends the process, or is read without a limit.
-func TestStrangeCredentials(t *testing.T) {
-	type response struct {
-		status int
-		body   string
-	}
-	var next atomic.Pointer[response]
-	address, newClient := mock(t, func(w http.ResponseWriter, _ *http.Request) bool {
-		w.Header().Set("Content-Type", "application/json")
-		w.WriteHeader(next.Load().status)
-		fmt.Fprint(w, next.Load().body)
-		return true
-	})
-	home := t.TempDir()
-	t.Setenv("HOME", home)
-	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", address+"/pod")
-	writeFile(t, fmt.Sprintf("%s/.aws/sso/cache/%x.json", home, sha1.Sum([]byte(address))), `{"accessToken": "login", "expiresAt": "2100-01-01T00:00:00Z"}`)
-	t.Setenv("AWS_CONFIG_FILE", writeFile(t, home+"/config", `
-[profile account]
-role_arn = arn:other
-source_profile = sso
-[profile sso]
-sso_account_id = 1
-sso_role_name = r
-sso_region = eu-test-1
-sso_start_url = `+address+"\n"))
-	f := func(profile string, status int, body, want string) {
-		t.Helper()
-		next.Store(&response{status, body})
-		if _, err := newClient(Config{Region: "eu-test-1", Profile: profile}).prepare(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q, %d, %.10q: the error is %v", profile, status, body, err)
-		}
-	}
-	const lead = "cannot get the credentials"
-	f("", 200, "null", lead)
-	f("", 400, "null", lead)
-	f("sso", 200, "", lead)
-	f("account", 200, "{}", lead)
-	long := strings.Repeat(" ", credentialsSizeMax) + "{}"
-	f("", 200, long, "response is too large")
-	f("sso", 200, long, "response is too large")
 }
 
 // TestCredentialsRenewed: the credentials of a role are replaced before they end. If

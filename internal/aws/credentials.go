@@ -7,9 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"net/url"
-	"os"
 	"time"
 
 	sdk "github.com/aws/aws-sdk-go-v2/aws"
@@ -103,15 +101,9 @@ func (c *Client) providerOptionsLocked(ctx context.Context, process *processProv
 		config.WithEC2RoleCredentialOptions(func(o *ec2rolecreds.Options) { o.Client = s.imds }),
 		config.WithEndpointCredentialOptions(func(o *endpointcreds.Options) {
 			*owner, o.HTTPClient = "the role of this container", s.http
-			if o.AuthorizationTokenProvider != nil {
-				o.AuthorizationTokenProvider = tokenFile(os.Getenv(containerTokenVariable))
-			}
 		}),
 		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) {
 			*owner, o.RoleSessionName = "the role "+o.RoleARN, cmp.Or(o.RoleSessionName, "jetway")
-			if path, ok := o.TokenRetriever.(stscreds.IdentityTokenFile); ok {
-				o.TokenRetriever = tokenFile(path)
-			}
 		}),
 		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) {
 			*owner, o.RoleSessionName = "the role "+o.RoleARN, cmp.Or(o.RoleSessionName, "jetway")
@@ -152,12 +144,12 @@ type processProvider struct {
 	command  string
 }
 
-// insteadOf returns p if the provider of the SDK would run a program, and otherwise that provider without its panics.
+// insteadOf returns p if the provider of the SDK would run a program, and otherwise that provider.
 func (p *processProvider) insteadOf(provider sdk.CredentialsProvider) sdk.CredentialsProvider {
 	if sdk.IsCredentialsProvider(provider, (*processcreds.Provider)(nil)) {
 		return p
 	}
-	return withoutPanics(provider)
+	return provider
 }
 
 // Retrieve implements sdk.CredentialsProvider.
@@ -179,9 +171,6 @@ func (p *processProvider) Retrieve(ctx context.Context) (sdk.Credentials, error)
 func cause(err error) error {
 	if refused, ok := errors.AsType[smithy.APIError](err); ok {
 		return fmt.Errorf("%s: %s", clip(refused.ErrorCode()), clip(refused.ErrorMessage()))
-	}
-	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return errors.New("the response is too large")
 	}
 	if file, ok := errors.AsType[*fs.PathError](err); ok {
 		return file

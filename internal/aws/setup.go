@@ -16,7 +16,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	"github.com/aws/smithy-go/logging"
-	"github.com/aws/smithy-go/middleware"
 
 	"jetway/internal/outbound"
 )
@@ -40,14 +39,11 @@ func (c *Client) load(ctx context.Context, more ...func(*config.LoadOptions) err
 		// With HTTP/2, a request that gets no response would leave its connection to the next ones.
 		t.ForceAttemptHTTP2, t.TLSClientConfig.NextProtos = false, nil
 	})
-	cfg, err := withProfileFiles(func(configs, credentials []string) (sdk.Config, error) {
-		return config.LoadDefaultConfig(ctx, append([]func(*config.LoadOptions) error{
-			config.WithSharedConfigFiles(configs), config.WithSharedCredentialsFiles(credentials), c.cfg.withCABundle(ctx),
-			config.WithRegion(c.cfg.Region), config.WithSharedConfigProfile(c.cfg.Profile), config.WithHTTPClient(client), config.WithLogger(logging.Nop{}),
-			config.WithAPIOptions([]func(*middleware.Stack) error{limitResponses}),
-			config.WithRetryer(func() sdk.Retryer { return sdk.NopRetryer{} }), // the callers try again
-		}, more...)...)
-	})
+	cfg, err := config.LoadDefaultConfig(ctx, append([]func(*config.LoadOptions) error{
+		config.WithRegion(c.cfg.Region), config.WithSharedConfigProfile(c.cfg.Profile),
+		config.WithHTTPClient(client), config.WithLogger(logging.Nop{}),
+		config.WithRetryer(func() sdk.Retryer { return sdk.NopRetryer{} }), // the callers try again
+	}, more...)...)
 	if err != nil {
 		err = fmt.Errorf("cannot use the profile or the variables of AWS: %w", err)
 	}
