@@ -39,9 +39,6 @@ func (d *decoder) readKubeconfig(a *kubernetes.Access) {
 			return err
 		}
 		if err = a.UseKubeconfig(text); err == nil {
-			if err := a.CheckTokenFile(); err != nil { // only a warning, because the file can come later
-				d.warn(d.at(&a.Kubeconfig), "the tokenFile of the kubeconfig cannot be used: "+err.Error(), "a file with a token")
-			}
 			return nil
 		}
 		// The message of the library, and those with a quotation, could have a secret.

@@ -105,7 +105,6 @@ func TestChartValues(t *testing.T) {
 // TestFilesThatCanComeLater: a file that cannot work now is a warning.
 func TestFilesThatCanComeLater(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir, "empty", "")
 	write(t, dir, "junk", "name,id\nacme,1\n")
 	f := func(conf, want string) {
 		t.Helper()
@@ -117,13 +116,7 @@ func TestFilesThatCanComeLater(t *testing.T) {
 			t.Errorf("want %q: %s", want, got)
 		}
 	}
-	conf := fmt.Sprintf(kubernetesFile, `{kubeconfig: kubeconfig, namespaces: [a]}`)
-	for _, name := range []string{"empty", "missing"} {
-		write(t, dir, "kubeconfig", `{current-context: b, contexts: [{name: b, context: {cluster: c, user: u}}],
-  clusters: [{name: c, cluster: {server: "https://h:1"}}], users: [{name: u, user: {tokenFile: `+name+`}}]}`)
-		f(conf, "tokenFile")
-	}
 	for _, name := range []string{"junk", "missing"} {
-		f(conf+"tenants: {directory: {sql: {driver: sqlite, dsn: "+name+"}}}\n", "SQLite file cannot be used")
+		f(smallest+"tenants: {directory: {sql: {driver: sqlite, dsn: "+name+"}}}\n", "SQLite file cannot be used")
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"k8s.io/client-go/rest"
@@ -18,7 +17,6 @@ import (
 
 	"jetway/internal/command"
 	"jetway/internal/problem"
-	"jetway/internal/text"
 )
 
 const (
@@ -94,10 +92,8 @@ func (a *Access) UseKubeconfig(text []byte) error {
 // parse returns the kubeconfig, with absolute paths. Its current context has a server.
 func (a *Access) parse() (*api.Config, error) {
 	file, err := clientcmd.Load([]byte(a.text))
-	if err != nil && (strings.Contains(err.Error(), "is registered for version") || strings.Contains(err.Error(), "GroupVersion")) {
-		return nil, problem.New("is not a kubeconfig: it has another kind than Config, or another apiVersion than v1", kubeconfigWanted)
-	} else if err != nil { // it can quote a secret
-		return nil, problem.New("is not a kubeconfig"+causeOf(err), kubeconfigWanted)
+	if err != nil { // it can quote a secret
+		return nil, problem.New(`is not a kubeconfig; "kubectl config view" shows the mistake`, kubeconfigWanted)
 	}
 	if c := file.Contexts[file.CurrentContext]; c == nil || file.Clusters[c.Cluster] == nil || !strings.Contains(file.Clusters[c.Cluster].Server, "://") {
 		return nil, problem.New("has no server for its current-context", kubeconfigWanted)
@@ -107,34 +103,6 @@ func (a *Access) parse() (*api.Config, error) {
 		return nil, err
 	}
 	return file, clientcmd.ResolveConfigPaths(file, dir)
-}
-
-// causeOf returns the part of an error of the library that has no value of the file.
-func causeOf(err error) string {
-	if strings.Contains(err.Error(), "illegal base64") {
-		return ": certificate-authority-data, client-certificate-data or client-key-data is not Base64; it can be cut or redacted"
-	}
-	if m := regexp.MustCompile(`cannot unmarshal (\w+).* into Go struct field \S*?([\w-]+) of type (\S+)$`).FindStringSubmatch(err.Error()); m != nil {
-		want := map[string]string{"bool": "true or false", "string": "a text", "[]uint8": "Base64"}[m[3]]
-		return fmt.Sprintf(": %s has a value of type %s, and not %s", m[2], m[1], cmp.Or(want, "the list or section that belongs there"))
-	}
-	if strings.Contains(err.Error(), "duplicate name") {
-		return ": two of its clusters, contexts or users have the same name"
-	}
-	return ""
-}
-
-// CheckTokenFile returns why the tokenFile of the kubeconfig, if it has one, cannot be used now.
-func (a *Access) CheckTokenFile() error {
-	_, path, err := a.restConfig()
-	if err != nil || path == "" {
-		return err
-	}
-	token, err := text.Read(path, text.SmallFile)
-	if err == nil && strings.TrimSpace(string(token)) == "" {
-		err = fmt.Errorf("%q is empty", path)
-	}
-	return err
 }
 
 // restConfig returns the settings of the transport. Files with certificates are read when they are used.
@@ -151,38 +119,18 @@ func (a *Access) restConfig() (cfg *rest.Config, tokenFile string, err error) {
 	}
 	current := file.Contexts[file.CurrentContext]
 	cluster, user := file.Clusters[current.Cluster], cmp.Or(file.AuthInfos[current.AuthInfo], api.NewAuthInfo())
-	server, tokenFile := cluster.Server, user.TokenFile
-	hasOwn := user.Token != "" || tokenFile != "" || user.ClientCertificate != "" || len(user.ClientCertificateData) > 0
+	hasOwn := user.Token != "" || user.TokenFile != "" ||
+		user.ClientCertificate != "" || len(user.ClientCertificateData) > 0
 	switch {
 	case user.AuthProvider != nil:
 		return nil, "", problem.New("has an auth-provider, which Jetway does not support", "exec, a token or a client certificate")
-	case !hasOwn && user.Exec == nil && strings.HasPrefix(server, "https:"):
+	case !hasOwn && user.Exec == nil && strings.HasPrefix(cluster.Server, "https:"):
 		return nil, "", problem.New("has no credentials for its current-context", "exec, a token or a client certificate")
 	case hasOwn:
 		user.Exec = nil
 	}
-	loosen(cluster, user)
 	if cfg, err = clientcmd.NewDefaultClientConfig(*file, &clientcmd.ConfigOverrides{}).ClientConfig(); err != nil {
 		return nil, "", fmt.Errorf("cannot be used: %w", err)
 	}
-	cfg.Host = server
-	return cfg, tokenFile, nil
-}
-
-// loosen makes client-go accept what Jetway accepts beyond kubectl: data beside a file, a CA that
-// is not used, a token file that comes later, and a token without TLS, as for a local proxy.
-func loosen(cluster *api.Cluster, user *api.AuthInfo) {
-	for file, data := range map[*string][]byte{&cluster.CertificateAuthority: cluster.CertificateAuthorityData,
-		&user.ClientCertificate: user.ClientCertificateData, &user.ClientKey: user.ClientKeyData} {
-		if len(data) > 0 {
-			*file = ""
-		}
-	}
-	if cluster.InsecureSkipTLSVerify {
-		cluster.CertificateAuthority, cluster.CertificateAuthorityData = "", nil
-	}
-	user.Token, user.TokenFile = strings.TrimSpace(user.Token), ""
-	if host, plain := strings.CutPrefix(cluster.Server, "http:"); plain {
-		cluster.Server = "https:" + host
-	}
+	return cfg, cfg.BearerTokenFile, nil
 }

@@ -42,10 +42,13 @@ func TestInPod(t *testing.T) {
 	f("https://[fd00::1]:443 ca.crt token shop")
 }
 
+// unchecked begins a cluster with any certificate. Without TLS, client-go sends no token.
+const unchecked = "insecure-skip-tls-verify: true, server: "
+
 // TestToken: each request has the current token, and no other server gets it.
 func TestToken(t *testing.T) {
 	var got []string
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		got = append(got, r.URL.Path+" "+r.Header.Get("Authorization"))
 		if r.URL.Path == "/redirect" {
 			http.Redirect(w, r, "/elsewhere", http.StatusFound)
@@ -53,7 +56,8 @@ func TestToken(t *testing.T) {
 	}))
 	defer server.Close()
 	file := t.TempDir() + "/token"
-	client, err := mustConnector(t, filepath.Dir(file), "server: "+server.URL, "token: old, tokenFile: token").Connect(t.Context())
+	write(t, file, "first")
+	client, err := mustConnector(t, filepath.Dir(file), unchecked+server.URL, "token: old, tokenFile: token").Connect(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,11 +86,11 @@ func TestToken(t *testing.T) {
 }
 
 func TestRenewedKubeconfig(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Header.Get("Authorization")) }))
+	server := httptest.NewTLSServer(http.HandlerFunc(whoAmI))
 	defer server.Close()
-	c := mustConnector(t, t.TempDir(), "server: "+server.URL, "token: old")
-	c.Renew(mustConnector(t, t.TempDir(), "server: "+server.URL, "token: new").Access)
-	c.Renew(mustConnector(t, t.TempDir(), "server: "+server.URL+"/other", "token: other").Access)
+	c := mustConnector(t, t.TempDir(), unchecked+server.URL, "token: old")
+	c.Renew(mustConnector(t, t.TempDir(), unchecked+server.URL, "token: new").Access)
+	c.Renew(mustConnector(t, t.TempDir(), unchecked+server.URL+"/other", "token: other").Access)
 	client, err := c.Connect(t.Context())
 	if err != nil {
 		t.Fatal(err)
