@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
 
@@ -243,11 +244,19 @@ func readSmallFile(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	data, err := text.Normalize([]byte(htpasswd.HideReturnsInNames(saved)))
-	if err == nil && bytes.IndexByte(data, 0) >= 0 { // it is no text, such as an image for respond
-		return []byte(saved), nil
+	return text.Normalize([]byte(htpasswd.HideReturnsInNames(saved)))
+}
+
+// readFilterFile is readSmallFile, but returns the bytes of a file that is no text, such as an image for respond.
+func readFilterFile(path string) ([]byte, error) {
+	saved, err := readSaved(path)
+	if err != nil {
+		return nil, err
 	}
-	return data, err
+	if data, err := text.Normalize([]byte(htpasswd.HideReturnsInNames(saved))); err == nil && utf8.Valid(data) {
+		return data, nil
+	}
+	return []byte(saved), nil
 }
 
 func checkReadable(path string) error {

@@ -164,7 +164,7 @@ func (d *decoder) checkFiltersOfHost(clusters []*clusterAt) {
 
 // tryFilters reports the filters that cannot be created. It reads their files.
 func (d *decoder) tryFilters() {
-	chains := filter.NewSet(zerolog.Nop()).Prepare(readSmallFile)
+	chains := filter.NewSet(zerolog.Nop()).Prepare(readFilterFile)
 	for _, f := range d.filters {
 		if err := chains.Try(f.entry, f.inRule); err != nil {
 			d.noteShortage(err)
@@ -176,7 +176,7 @@ func (d *decoder) tryFilters() {
 
 // NewFilters creates the filters of all clusters. It takes those that have not changed from the set.
 func (c *Config) NewFilters(set *filter.Set) (*filter.Chains, error) {
-	chains := set.Prepare(readSmallFile)
+	chains := set.Prepare(readFilterFile)
 	chains.Everywhere = c.claimHeadersOfAll()
 	for id, filters := range c.filters {
 		if err := chains.Add(id, filters.Entries()); err != nil {

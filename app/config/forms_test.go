@@ -76,7 +76,7 @@ func TestTenantsFileWarnings(t *testing.T) {
 	f("t.csv", "name,id,hosts\na,1,x.test=y.test\nb,2,x.test=y.test\n", `FILE:3: the host "x.test" of tenant "b" is listed before`)
 	f("t.csv", "", "FILE:1: the file is empty")
 	f("t.csv", "# x\na,1\n\nb,1\n", `error: FILE:4: tenants "a" and "b" have the same id 1`)
-	f("t.csv", "PK\x03\x04", fmt.Sprintf("error: tenants file %q is a ZIP archive", "FILE"))
+	f("t.csv", "PK\x03\x04\x14\x00", fmt.Sprintf("error: tenants file %q is no text", "FILE"))
 }
 
 // TestSuperTenant: only a super tenant that the operator has named is free of limits and of refusal.

@@ -81,7 +81,6 @@ func TestMalformed(t *testing.T) {
 	f("tab", "        hosts", "\t\thosts", "16:1", `there is a tab in the indentation; expected spaces`)
 
 	f("byte order mark", base, "\xff\xfel\x00o", "1:1", `the file is UTF-16, but is cut off`)
-	f("byte order mark", "loadbalancer:", "{\\rtf1", "1:1", `the file is rich text (RTF); expected plain text`)
 	f("byte order mark", "loadbalancer:\n  name: lb1", "\ufeffloadbalancer:\r  nmae: lb1", "2:3", `expected "name"`)
 	f("byte order mark", "name: lb1\n  listeners:", "name:\u00a0lb1\n  listeners:", "3:12", `has a no-break space`)
 	f("byte order mark", "lb1", "lb1\ufeff", "2:12", `character U+FEFF is not allowed`)
@@ -193,7 +192,7 @@ func TestMalformed(t *testing.T) {
 
 	f("bad encoding", `lb1`, "lb\xff", "2:11", `byte 0xff is not UTF-8`)
 	f("bad encoding", `[as.example.com]`, "[ü\xc3]", "16:18", `byte 0xc3 is not UTF-8`)
-	f("bad encoding", `lb1`, "lb\x00", "2:11", `character U+0000 is not allowed`)
+	f("bad encoding", `lb1`, "lb\x00", "1:1", `it has a zero byte in line 2`)
 	f("bad encoding", `lb1`, `"lb\u0007"`, "2:9", `the value of "name" is too long or not one line of text`)
 
 	f("documents", `services:`, "---\nservices:", "11:1", `a second YAML document begins here; expected one document per file`)

@@ -45,7 +45,7 @@ func TestFilesAreReadAsChecked(t *testing.T) {
 
 	const image = "\x89PNG\r\n\x1a\n\x00\x00\x00\rIHDR\x1a"
 	write(image)
-	if data, err := readSmallFile(path); string(data) != image {
+	if data, err := readFilterFile(path); string(data) != image {
 		t.Errorf("an image becomes %q: %v", data, err)
 	}
 }

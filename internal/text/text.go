@@ -1,21 +1,21 @@
-// Package text is the one way in for files that people write or export. Editors
-// and spreadsheets save the same text with or without a byte order mark, as UTF-8
-// or UTF-16, and with three kinds of line ends. Readers get it in one form.
+// Package text is the one way in for files that people write or export. Editors and spreadsheets save the same text as
+// UTF-8, with or without a byte order mark, or as UTF-16 with one, and with three kinds of line ends. Readers get it in
+// one form.
 //
 // Bytes that are not UTF-8 stay as they are, because nothing says which code page
 // they are from. They do no harm in a comment, and a reader refuses them in a value.
 package text
 
 import (
-	"cmp"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"os"
 	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"jetway/internal/problem"
 )
@@ -23,15 +23,16 @@ import (
 // SmallFile is the largest size of a file with certificates, keys or tokens.
 const SmallFile = 1 << 20
 
-const mark = "\ufeff"
+// Encoding says how a file stores its text. It is the byte order mark of the file, so the zero value is plain UTF-8.
+type Encoding string
 
-// Encoding says how a file stores its text. The zero value is UTF-8 without a
-// byte order mark.
-type Encoding struct {
-	unit      int // bytes of a code unit: 2 or 4; 0: UTF-8
-	bigEndian bool
-	marked    bool
-}
+const (
+	mark = "\ufeff"
+
+	markedUTF8   Encoding = mark
+	littleEndian Encoding = "\xff\xfe"
+	bigEndian    Encoding = "\xfe\xff"
+)
 
 // Read returns the text of a file of at most max bytes, as Normalize does.
 func Read(path string, max int64) ([]byte, error) {
@@ -87,133 +88,38 @@ func Normalize(saved []byte) ([]byte, error) {
 
 // Decode is Normalize for a file that is written again: it leaves the line ends alone, and
 // returns the encoding.
-func Decode(saved string) (string, Encoding, error) {
-	if format := otherFormat(saved); format != "" {
-		return "", Encoding{}, problem.New("is "+format, "plain text; save or export it as text, a table as CSV")
-	}
-	e := encodingOf(saved)
-	if at := e.appendedAt(saved); at > 0 {
-		head, _, err := Decode(saved[:at])
-		tail, _, tailErr := Decode(saved[at:])
-		return head + tail, e, cmp.Or(err, tailErr)
-	}
-	if e.unit == 0 {
-		return strings.TrimPrefix(saved, mark), e, nil
-	}
-	if len(saved)%e.unit != 0 {
-		return "", e, problem.New(fmt.Sprintf("is UTF-%d, but is cut off or has a part in another encoding", 8*e.unit), "one encoding, such as UTF-8")
-	}
-	var b strings.Builder
-	b.Grow(len(saved) / e.unit)
-	for i := 0; i < len(saved); i += e.unit {
-		r := e.unitAt(saved, i)
-		if utf16.IsSurrogate(r) && i+e.unit < len(saved) {
-			if both := utf16.DecodeRune(r, e.unitAt(saved, i+e.unit)); both != utf8.RuneError {
-				r, i = both, i+e.unit
-			}
-		}
-		b.WriteRune(r)
-	}
-	return strings.TrimPrefix(b.String(), mark), e, nil
-}
-
-// appendedAt returns where the last lines of a file begin, if they have another encoding; 0: nowhere. ">>" writes UTF-16 in
-// Windows PowerShell, and UTF-8 elsewhere.
-func (e Encoding) appendedAt(saved string) int {
-	switch {
-	case e.unit == 0:
-		at := strings.LastIndexByte(saved[:max(strings.IndexByte(saved, 0), 0)], '\n') + 1
-		if at > 0 && strings.HasSuffix(saved, "\n\x00") && encodingOf(saved[at:]).unit == 2 {
-			return at
-		}
-	case e.unit == 2 && !e.bigEndian:
-		at := strings.LastIndexByte(saved, 0) + 1
-		isControl := func(r rune) bool { return r < ' ' && r != '\n' && r != '\r' && r != '\t' }
-		tail, indic := saved[at:], 0
-		for i := 1; i < len(tail); i += 2 {
-			if tail[i] == '\n' { // as in each letter of Gurmukhi and Gujarati
-				indic++
-			}
-		}
-		if at%2 == 0 && len(tail) > 2 && strings.HasSuffix(tail, "\n") && 4*indic <= len(tail) && utf8.ValidString(tail) && !strings.ContainsFunc(tail, isControl) {
-			return at
+func Decode(saved string) (content string, e Encoding, _ error) {
+	for _, known := range [...]Encoding{markedUTF8, littleEndian, bigEndian} {
+		if strings.HasPrefix(saved, string(known)) {
+			e = known
 		}
 	}
-	return 0
-}
-
-// otherFormat names what people take for a text file, but is none.
-func otherFormat(saved string) string {
-	for _, f := range [...]struct{ start, name string }{
-		{"PK\x03\x04", "a ZIP archive, such as an .xlsx, .ods or .docx file"},
-		{"\xd0\xcf\x11\xe0\xa1\xb1", "an .xls or .doc file"},
-		{"\x1f\x8b\x08", "compressed with gzip"},
-		{"{\\rtf", "rich text (RTF)"},
-		{"%PDF-", "a PDF file"},
-		{"SQLite format 3\x00", "an SQLite database"},
-	} {
-		if strings.HasPrefix(saved, f.start) {
-			return f.name
-		}
+	content, _, err := transform.String(unicode.BOMOverride(transform.Nop), saved)
+	if err != nil {
+		return "", e, err
 	}
-	return ""
-}
-
-func encodingOf(s string) Encoding {
-	for _, e := range [...]Encoding{{4, false, true}, {4, true, true}, {2, false, true}, {2, true, true}, {0, false, true}} {
-		if strings.HasPrefix(s, e.Encode("")) {
-			return e
-		}
+	mistake := func(at int, what string) error {
+		return problem.New(fmt.Sprintf("%s in line %d", what, 1+strings.Count(content[:at], "\n")),
+			"plain text, all of it in UTF-8, or in UTF-16 with a byte order mark; save a table as CSV")
 	}
-	// Without a mark, UTF-16 shows in its first characters: every other byte is zero.
-	for _, e := range [...]Encoding{{2, false, false}, {2, true, false}} {
-		plain := len(s) >= 6
-		for i := 0; plain && i < 6; i += 2 {
-			r := e.unitAt(s, i)
-			plain = r > 0 && r < 0x100
-		}
-		if plain {
-			return e
-		}
+	if at := strings.IndexByte(content, 0); at >= 0 { // as in other encodings, archives and spreadsheets
+		return "", e, mistake(at, "is no text: it has a zero byte")
 	}
-	return Encoding{}
-}
-
-func (e Encoding) unitAt(s string, at int) (r rune) {
-	for i := range e.unit {
-		if e.bigEndian {
-			r = r<<8 | rune(s[at+i])
-		} else {
-			r |= rune(s[at+i]) << (8 * i)
-		}
+	if at := strings.Index(content, string(utf8.RuneError)); at >= 0 && (e == littleEndian || e == bigEndian) {
+		return "", e, mistake(at, "is UTF-16, but is cut off or has another encoding")
 	}
-	return r
+	return content, e, nil
 }
 
 // Encode returns the bytes of a file with this text.
 func (e Encoding) Encode(s string) string {
-	if e.marked {
-		s = mark + s
+	switch e { // an encoder of UTF-16 fails for no input
+	case littleEndian:
+		s, _ = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewEncoder().String(s)
+	case bigEndian:
+		s, _ = unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM).NewEncoder().String(s)
 	}
-	if e.unit == 0 {
-		return s
-	}
-	var order binary.AppendByteOrder = binary.LittleEndian
-	if e.bigEndian {
-		order = binary.BigEndian
-	}
-	b := make([]byte, 0, e.unit*len(s))
-	var units [2]uint16
-	for _, r := range s {
-		if e.unit == 4 {
-			b = order.AppendUint32(b, uint32(r))
-			continue
-		}
-		for _, u := range utf16.AppendRune(units[:0], r) {
-			b = order.AppendUint16(b, u)
-		}
-	}
-	return string(b)
+	return string(e) + s
 }
 
 // IsComment reports whether a line without indentation begins like a comment of any usual language. In a file with names and secrets,

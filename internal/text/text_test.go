@@ -9,7 +9,7 @@ import (
 
 func TestEveryForm(t *testing.T) {
 	const want = "name: é\n# 👩 名\nend\n"
-	for _, e := range []Encoding{{}, {0, false, true}, {2, false, true}, {2, true, true}, {2, false, false}, {2, true, false}, {4, false, true}, {4, true, true}} {
+	for _, e := range []Encoding{"", markedUTF8, littleEndian, bigEndian} {
 		for _, end := range []string{"\n", "\r\n", "\r"} {
 			saved := e.Encode(strings.ReplaceAll(want, "\n", end))
 			if got, err := Normalize([]byte(saved)); string(got) != want || err != nil {
@@ -35,17 +35,13 @@ func TestEveryForm(t *testing.T) {
 	f("\ufeffa\r\n\ufeffb\x1a", "a\nb")
 	f("caf\xe9", "caf\xe9")
 	f("\xff\xfea\x00b", "is UTF-16, but is cut off")
-	wide := Encoding{2, false, true}.Encode
-	f(wide("A=1\r\n")+"B=2\nC=3\n", "A=1\nB=2\nC=3\n")
-	f(wide("A=1\r\n")+"B=22\n", "A=1\nB=22\n")
-	f(wide("A=1")+"\nname\n", "A=1\nname\n")
-	f(wide("A=1\r\n")+"name\r\n", "A=1\nname\n")
-	f("A=1\n"+wide("B=2\r\n")[2:], "A=1\nB=2\n")
-	f("A=é\n"+wide("B=é\r\nC=3\r\n"), "A=é\nB=é\nC=3\n")
-	f(wide("A=1\nਸਰ।ਪਰ"), "A=1\nਸਰ।ਪਰ")
-	f(wide("A=1\nਅਮਰਜੀਤ"), "A=1\nਅਮਰਜੀਤ") // each of these letters has the byte of a line end
-	f("A=1\nB=\x00\n", "A=1\nB=\x00\n")
-	f("PK\x03\x04", "is a ZIP archive")
+	wide := littleEndian.Encode
+	f(wide("A=1\r\n")+"B=22\n", "is UTF-16, but is cut off or has another encoding in line 2")
+	f("A=1\n"+wide("B=2\r\n")[2:], "is no text: it has a zero byte in line 2")
+	f(wide("A=1\n")[2:], "is no text")
+	f("\xff\xfe\x00\x00a\x00\x00\x00", "is no text") // UTF-32
+	f("\ufeffcaf\xe9", "caf\xe9")
+	f("PK\x03\x04\x14\x00", "is no text")
 }
 
 func TestReadRefusesBySize(t *testing.T) {

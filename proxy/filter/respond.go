@@ -15,7 +15,9 @@ type Respond struct {
 	Status int `key:"status" default:"200" min:"200" max:"599"`
 	// one line of text, without placeholders; `pages` do not apply, so without this or `file` the body is empty. Fixed responses and `redirect_to` have no `X-Request-Id`
 	Body string `key:"body,optional"`
-	// has the body, in place of `body`; Jetway keeps it in memory; UTF-16 becomes UTF-8, but its XML declaration stays, and other encodings need `content_type`; a file without a NUL byte counts as text and gets Unix line ends, and PDF and archives are refused
+	// has the body, in place of `body`; Jetway keeps it in memory; a text in UTF-8, or in UTF-16 with a byte order
+	// mark, is sent as UTF-8 with Unix line ends, and its XML declaration stays; any other file is sent as it is, and a
+	// text in another encoding needs `content_type`
 	File string `key:"file,optional" is:"file" check:"any"`
 	// of the body; rare extensions such as .woff2 need this key, or the system's list of types
 	ContentType string `key:"content_type,optional" missing:"by the file's extension, or plain text"`
