@@ -89,7 +89,7 @@ type ClusterConfig struct {
 	// body needs about three times its size in memory, one above this size gets 413, any gets 503 if memory is short, and a smaller one loses its trailers and `Expect`, although `jetway explain` shows them; 0B: it passes on the body as it arrives
 	CollectBody int64 `key:"collect_body" is:"size" max:"1GiB"`
 	// members also get the client's whole certificate; rfc9440: as Client-Cert; wso2: as X-WSO2-CLIENT-CERTIFICATE, in
-	// URL-encoded PEM; with both, Jetway removes such headers of clients
+	// URL-encoded PEM; with both, Jetway removes such headers even if `trusted_proxies` send them
 	ClientCertHeader CertHeader `key:"client_cert_header,optional" words:"none,rfc9440,wso2" missing:"none"`
 	// replace those of `loadbalancer.timeouts`
 	Timeouts Timeouts `key:"timeouts"`
@@ -202,7 +202,7 @@ const (
 	CertHeaderWSO2    CertHeader = "wso2"
 )
 
-// Names returns the headers that no client may send, because members expect a verified certificate in them.
+// Names returns the headers that not even a trusted proxy may send, because members expect Jetway's in them.
 func (h CertHeader) Names() []string {
 	if h == CertHeaderRFC9440 || h == CertHeaderWSO2 {
 		return []string{"client-cert", "client-cert-chain", "x-wso2-client-certificate"}

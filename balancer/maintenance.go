@@ -29,6 +29,13 @@ func (r *Router) ClosedFor(service string, client netip.Addr) *Maintenance {
 	return m
 }
 
+// ChoosesClients reports whether the cluster of a routed request serves only some addresses, by its allow_from or that
+// of a maintenance.
+func (r *Router) ChoosesClients(d *RoutingDecision) bool {
+	return len(d.Cluster.Config.AllowFrom)+len(d.Home().Config.AllowFrom) > 0 ||
+		r.ClosedFor(d.Service(), netip.Addr{}) != nil
+}
+
 // SetMaintenance begins, changes or ends a maintenance.
 func (r *Router) SetMaintenance(m Maintenance) {
 	r.mu.Lock()

@@ -38,7 +38,8 @@ type Member struct {
 	Capacity int `key:"capacity" max:"1000000" json:"Capacity,omitempty"` // up to MaxCapacity
 	// true: it gets requests only if the other members cannot carry the load, see
 	// [members](membership.md#backup-members).
-	// For a release and for `forward_auth` it counts like any member, so its 200 passes both. It fades out only if it got requests during the outage
+	// `forward_auth` never asks it. For a release it counts like any member, so its 200 passes.
+	// It fades out only if it got requests during the outage
 	Backup bool `key:"backup" json:"Backup"`
 	// such as an availability zone or a rack; Jetway prefers members in its own zone, see
 	// [balancing](balancing.md#zones)

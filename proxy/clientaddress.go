@@ -30,6 +30,7 @@ func (x *exchange) checkClient() fault {
 	}
 	terms := r.table.Tenants().Terms(t)
 	if r.forwarding.Passes(terms.Allows) {
+		r.passedAllowFrom = terms != nil && len(terms.AllowFrom) > 0 && !terms.AllowFromDryRun
 		return noFault
 	}
 	if !terms.AllowFromDryRun {

@@ -32,7 +32,8 @@ func (a *attempt) editCookies(sticky bool) {
 
 // addCookies is the one place where a response gets the cookies of Jetway: that of the session on the member e, if it is sticky,
 // and that of a release. If it has any, also from a filter, no shared cache may store it, because that would give them to other
-// clients. Nor may it store one whose Vary it cannot follow. This comes after the filters, so none of them can allow it again.
+// clients. Nor may it store one whose Vary it cannot follow, or one behind a guard. This comes after the filters, so
+// none of them can allow it again.
 func (r *request) addCookies(h *http1.Response, e *balancer.Endpoint, sticky bool) {
 	s := &r.affinity
 	buf := s.headerBuffer
@@ -46,7 +47,9 @@ func (r *request) addCookies(h *http1.Response, e *balancer.Endpoint, sticky boo
 	if r.routing.WantsPage {
 		buf = r.appendVersion(buf)
 	}
-	if len(buf) == begin && !r.filters.HasAddedCookie() && !r.filters.VariesOnIdentity(h, &r.decision.Tenant, &r.config.headerRules) {
+	isPersonal := len(buf) > begin || r.filters.HasAddedCookie() ||
+		r.filters.VariesOnIdentity(h, &r.decision.Tenant, &r.config.headerRules)
+	if !isPersonal && !r.isBehindGuard(h) {
 		return
 	}
 	r.filters.DropOutdatedCookies()
@@ -61,6 +64,17 @@ func (r *request) addCookies(h *http1.Response, e *balancer.Endpoint, sticky boo
 		buf = h.Add(buf, "Cache-Control", "private")
 	}
 	s.headerBuffer = buf
+}
+
+// isBehindGuard reports whether other clients could be refused a response, and it is not meant to be public.
+// A 304 without Cache-Control leaves the client's copy as private as it was.
+func (r *request) isBehindGuard(h *http1.Response) bool {
+	d := &r.decision
+	if !r.passedAllowFrom && !r.filters.HasPassedGuard() && (d.Cluster == nil || !r.server.router.ChoosesClients(d)) {
+		return false
+	}
+	_, control := h.Field("cache-control", 0)
+	return h.Status >= 200 && !h.IsPublic() && (control >= 0 || h.Status != http.StatusNotModified)
 }
 
 // addOwnCookies is addCookies for the response to a fault. One from the cache begins or renews a session as that of a member would,

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"jetway/internal/command"
 )
 
 // Follower is the parent of a load balancer, and knows which process it is after upgrades.
@@ -54,6 +56,7 @@ func (f *Follower) Start(c *exec.Cmd, lock *os.File) error {
 	}
 	c.ExtraFiles = append([]*os.File{stop, lock, processes}, c.ExtraFiles...)
 	c.Env = append(c.Environ(), guardEnv+"=1")
+	command.PassCapabilities(c)
 	if err := c.Start(); err != nil {
 		f.close()
 		return err

@@ -5,12 +5,15 @@ import (
 	"os"
 	"os/exec"
 	"syscall"
+
+	"jetway/internal/command"
 )
 
 // startSibling starts c as a child of the parent of this process: the service manager,
 // or a Follower. So the parent sees its end, and it can outlive this process.
 func startSibling(c *exec.Cmd) error {
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_PARENT}
+	command.PassCapabilities(c)
 	return c.Start()
 }
 

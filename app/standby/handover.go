@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"jetway/internal/command"
 )
 
 const (
@@ -412,6 +414,7 @@ func runNFT(ctx context.Context, script string) error {
 	defer cancel()
 	c := exec.CommandContext(ctx, path, "-f", "-")
 	c.Stdin, c.Env = strings.NewReader(script), []string{} // it needs nothing of Jetway's environment
+	command.PassCapabilities(c)
 	out, err := c.CombinedOutput()
 	if err != nil {
 		line, _, _ := bytes.Cut(bytes.TrimSpace(out), []byte("\n"))

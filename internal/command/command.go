@@ -2,8 +2,6 @@
 // starts for operators: members, commands that start members, and commands that
 // list them. Such a program can be taken over, so it must not get what only
 // Jetway needs, such as the password of a database.
-//
-// This package has no state.
 package command
 
 import (

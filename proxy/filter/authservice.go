@@ -210,11 +210,12 @@ func (a *authService) askMembers(x *Exchange, req *fasthttp.Request, res *fastht
 			break
 		}
 		begun, until := time.Now(), by
-		e := members.Pick(begun.UnixNano(), tried)
+		unfit := a.unfit(&members)
+		e := members.Pick(begun.UnixNano(), append(unfit, tried...))
 		if e == nil {
 			break
 		}
-		if tried = append(tried, e.Upstream); len(tried) < min(members.Len(), authAttempts) {
+		if tried = append(tried, e.Upstream); len(tried) < min(members.Len()-len(unfit), authAttempts) {
 			until = begun.Add(by.Sub(begun) / 2)
 		}
 		if table != newest && newest.HasLeftLogin(e.Upstream, table) {
@@ -238,6 +239,16 @@ func (a *authService) askMembers(x *Exchange, req *fasthttp.Request, res *fastht
 		}
 	}
 	return err
+}
+
+// unfit returns the members that must not decide about a login. A backup can be a page that gives everybody 200.
+func (a *authService) unfit(members *balancer.Candidates) (list []*balancer.Upstream) {
+	for i := range members.Len() {
+		if u := members.Member(i); u.Member().Backup && !a.hasPages {
+			list = append(list, u)
+		}
+	}
+	return list
 }
 
 func (a *authService) clientFor(e *balancer.Endpoint, host []byte, ownHosts []string) (*fasthttp.HostClient, error) {

@@ -22,6 +22,21 @@ func (id *identify) varyOnCredentials(x *Exchange) {
 	}
 }
 
+// HasPassedGuard reports whether filters have let the request in for a credential, a login or an address. A header
+// counts too, if it has chosen the rule and other rules keep clients out.
+func (r *Runner) HasPassedGuard() bool {
+	if r.login.verified || r.login.passed {
+		return true
+	}
+	if r.rule == nil {
+		return false
+	}
+	if a := r.rule.Route.Added; a != nil && len(a.Allow)+len(a.Deny)+len(a.Access)+len(a.NoLogin) > 0 {
+		return true
+	}
+	return len(r.rule.headers) > 0 && r.ofHost != nil && r.ofHost.rules != nil && r.ofHost.rules.protects
+}
+
 // VariesOnIdentity reports whether a response says that it depends on a header which Jetway has taken from a credential, a login
 // or a header that Vary lacks.
 func (r *Runner) VariesOnIdentity(h *http1.Response, of *tenant.Found, rules *http1.Rules) bool {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"jetway/balancer"
 	"jetway/proxy/http1"
 	"jetway/tenant"
 )
@@ -101,7 +100,7 @@ func (a *forwardAuth) isClaim(x *Exchange, f *http1.Field, named string) bool {
 	case isOneOf(name, "authorization", "cookie"):
 		return false
 	case f.IsAboutTenant() && (named != "" || x.Route.Tenant.Outcome != tenant.None) && !f.NamesTenant(named),
-		http1.IsForwarding(name) && (!f.IsAboutTenant() || named != ""), isOneOf(name, balancer.CertHeaderRFC9440.Names()...),
+		http1.IsForwarding(name) && (!f.IsAboutTenant() || named != ""),
 		beginsWithOneOf(name, certHeaders) && (!x.FromProxy || x.rule != nil && x.rule.Route.Added != nil), // also before ClientCert has run
 		x.isSetByLogin(name), isOneOf(name, a.Headers...), isOneOf(name, a.TenantHeader):
 		return true

@@ -75,6 +75,18 @@ func (h *Response) IsPublicFile() (is, immutable bool) {
 	return lasts && (public && !page || immutable), lasts && immutable
 }
 
+// IsPublic reports whether Cache-Control has the directive public.
+func (h *Response) IsPublic() bool {
+	for list, next := h.Field("cache-control", 0); next >= 0; list, next = h.Field("cache-control", next) {
+		for token, rest, ok := NextDirective(list); ok; token, rest, ok = NextDirective(rest) {
+			if EqualFold(token, "public") {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // NextDirective is like nextItem, but ignores commas in quoted strings.
 func NextDirective(list []byte) (token, rest []byte, ok bool) {
 	if list == nil {

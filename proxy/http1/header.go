@@ -387,17 +387,24 @@ func kindOf(name []byte) kind {
 	case 7:
 		return max(kindIfNamed(name, "upgrade", kindUpgrade), kindIfNamed(name, "trailer", kindTrailer))
 	case 9:
-		return max(kindIfNamed(name, "forwarded", kindForwarded), kindIfNamed(name, "path-info", kindForwardedOther))
+		return max(kindIfNamed(name, "forwarded", kindForwarded), kindIfNamed(name, "path-info", kindForwardedOther),
+			kindIfNamed(name, "client-ip", kindForwardedOther))
 	case 10:
 		return max(kindIfNamed(name, "connection", kindConnection), kindIfNamed(name, "keep-alive", kindKeepAlive))
 	case 11:
-		return max(kindIfNamed(name, "script-name", kindForwardedOther), kindIfNamed(name, "jetway-site", kindSite))
+		return max(kindIfNamed(name, "script-name", kindForwardedOther), kindIfNamed(name, "jetway-site", kindSite),
+			kindIfNamed(name, "client-cert", kindForwardedOther))
+	case 12:
+		return kindIfNamed(name, "proxy-ssl-id", kindForwardedOther) // of Jetty, like proxy-auth-cert
 	case 14:
 		return max(kindIfNamed(name, "content-length", kindContentLength), kindIfNamed(name, "http2-settings", kindAlwaysDropped))
+	case 15:
+		return kindIfNamed(name, "proxy-auth-cert", kindForwardedOther)
 	case 16:
 		return kindIfNamed(name, "proxy-connection", kindAlwaysDropped)
 	case 17:
-		return kindIfNamed(name, "transfer-encoding", kindTransferEncoding)
+		return max(kindIfNamed(name, "transfer-encoding", kindTransferEncoding),
+			kindIfNamed(name, "client-cert-chain", kindForwardedOther))
 	case 18:
 		return kindIfNamed(name, "proxy-authenticate", kindAlwaysDropped)
 	case 19:
@@ -419,7 +426,8 @@ func kindOfExtension(name []byte) kind {
 		return kindRequestID
 	case sameVariable(name, "x-client-cert-subject"):
 		return kindCertSubject
-	case sameVariable(name, "x-real-ip"), sameVariable(name, "x-rewrite-url"), sameVariable(name, "x-script-name"):
+	case sameVariable(name, "x-real-ip"), sameVariable(name, "x-rewrite-url"), sameVariable(name, "x-script-name"),
+		sameVariable(name, "x-proxied-https"), sameVariable(name, "x-wso2-client-certificate"):
 		return kindForwardedOther
 	}
 	return kindOther
