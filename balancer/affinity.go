@@ -100,8 +100,18 @@ func (v *ListenerView) keepsSessions(i int, now int64) bool {
 	if v.drainExpired(i, now) {
 		return false
 	}
+	if g == gradeUnreachable && v.isOnlySlow(i, flags, now) {
+		return true
+	}
 	from := v.slots[i].endpoint.Upstream.unreachableFrom.Load()
 	return g <= gradeSuspect || g == gradeUnreachable && (now-from < int64(unreachablePatience) || v.outages.explains(from, now, v.config.Health.Interval))
+}
+
+// isOnlySlow reports whether the member with index i is down only because it accepts connections but does not respond,
+// and a request could still be waiting for it. A single long request can keep its only worker busy.
+func (v *ListenerView) isOnlySlow(i int, flags uint64, now int64) bool {
+	from := v.slots[i].endpoint.Upstream.slowFrom.Load()
+	return from != 0 && flags&flagEjectedUnreachable == 0 && (v.responseHeader == 0 || now-from < int64(v.responseHeader))
 }
 
 // isUnreachable reports whether connections or health checks get no response.
@@ -231,7 +241,11 @@ func (c *Candidates) HashEndpoint(hash uint64, now int64, tried []*Upstream) *En
 	for i := range v.slots {
 		s := &v.slots[i]
 		u, flags := s.endpoint.Upstream, s.currentFlags(now)
-		if v.gradeOf(flags, now) > gradeChecking || len(tried) > 0 && slices.Contains(tried, u) || !c.inShard(i) {
+		g := v.gradeOf(flags, now)
+		if g == gradeUnreachable && v.config.Affinity.Mode == AffinitySource && v.isOnlySlow(i, flags, now) {
+			g = gradeAvailable // nothing tells its old clients from new ones
+		}
+		if g > gradeChecking || len(tried) > 0 && slices.Contains(tried, u) || !c.inShard(i) {
 			continue
 		}
 		if flags&flagBackup != 0 && float64(mix(hash^u.hash)>>11)/(1<<53) >= v.backupShare(now) {

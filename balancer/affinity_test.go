@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -173,4 +174,47 @@ func TestSessionsAfterOwnOutage(t *testing.T) {
 	fail(0)
 	wait(unreachablePatience, 1)
 	want("one is unreachable after a pause between two health checks", false, true, true)
+}
+
+// TestSlowMemberKeepsSessions: one long request can keep its only worker busy.
+func TestSlowMemberKeepsSessions(t *testing.T) {
+	slow := CheckResult{Err: errors.New("no response"), NoResponse: true, Slow: true, RequestSent: true, TestedFailingEndpoint: true}
+	f := func(after func(w *ward, v *ListenerView, c *Check), keeps bool) {
+		t.Helper()
+		w := newWard(t, HealthConfig{Type: CheckTCP, Interval: 2 * time.Second, Timeout: time.Second, Fall: 3, Rise: 2, Failures: 5}, workers(2)...)
+		cfg := w.cfg
+		cfg.Clusters, cfg.ResponseHeader = slices.Clone(cfg.Clusters), time.Minute
+		cfg.Clusters[0].Affinity.Mode = AffinityRoute
+		w.Configure(cfg)
+		checks, v := w.Table().Checks(), view(t, w.Router, "as.test")
+		e := v.slots[0].endpoint
+		checks[0].RecordResult(w.now, CheckResult{})
+		w.now += second
+		for range 5 { // of a scanner
+			v.RecordBrokenAttempt(e, RequestOrigin{1, 1, 1}, w.now, w.now, "closed")
+		}
+		for range 50 {
+			w.now += second
+			checks[0].RecordResult(w.now, slow)
+			checks[1].RecordResult(w.now, CheckResult{Took: 1})
+		}
+		w.want(t, 0, StateDown)
+		after(w, v, checks[0])
+		checks[1].RecordResult(w.now, CheckResult{Took: 1})
+		if (&Candidates{View: v}).Pick(w.now, nil) == e {
+			t.Error("it gets a new session")
+		}
+		if kept := v.SessionEndpoint(e.Upstream.SessionMemberID(), w.now) == e; kept != keeps {
+			t.Errorf("it keeps its sessions: %t", kept)
+		}
+	}
+	f(func(*ward, *ListenerView, *Check) {}, true)
+	f(func(w *ward, _ *ListenerView, _ *Check) { w.now += 11 * second }, false)
+	f(func(w *ward, _ *ListenerView, c *Check) { c.RecordResult(w.now, CheckResult{RequestSent: true}) }, true)
+	f(func(w *ward, _ *ListenerView, c *Check) {
+		c.RecordResult(w.now, CheckResult{Err: slow.Err, Refused: true})
+	}, false)
+	f(func(w *ward, v *ListenerView, _ *Check) {
+		v.RecordUnreachable(v.slots[0].endpoint, w.now, w.now, "timeout")
+	}, false)
 }

@@ -1,7 +1,7 @@
 package balancer
 
 import (
-	"cmp"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -20,6 +20,7 @@ type Check struct {
 	goodInARow int  // good checks in a row
 	badInARow  int  // bad checks in a row
 	hangs      bool // the last one was not even refused
+	wasSlow    bool // one of those since the member was last up could connect, but got no response in time
 	status     CheckStatus
 	// failingEndpoint is the endpoint at which requests fail in a row, and
 	// failureText describes this. The next check decides whether the member has
@@ -37,13 +38,17 @@ type CheckTarget struct {
 	Separate *Endpoint
 	Health   HealthConfig
 	// FailingEndpoint is the endpoint at which requests fail, nil: none. The check
-	// must then wait for a response, and repeat KnownGoodRequest there, if there
-	// is one.
-	FailingEndpoint  *Endpoint
-	KnownGoodRequest *KnownGoodRequest
+	// must then wait for a response there.
+	FailingEndpoint *Endpoint
+	// Patience is how long to wait for the response of a member that is down for being slow; 0: Health.Timeout. So one
+	// that always needs longer than that can return, and one with a single worker does not collect checks.
+	Patience time.Duration
 
 	cluster *ClusterState
 }
+
+// slowCheckTimeout is CheckTarget.Patience, unless health.timeout is longer.
+const slowCheckTimeout = 10 * time.Second
 
 // CheckReasonPrefix begins the reason for a state that comes from a health check.
 const CheckReasonPrefix = "check: "
@@ -65,10 +70,12 @@ type CheckResult struct {
 	Err                   error         // nil: the member is healthy
 	Refused               bool          // the connection was refused: this counts like a refused connection of a request
 	NoResponse            bool          // no connection or no response
+	Slow                  bool          // a check that takes any response could connect, but got none in time
+	Status                int           // of the response to such a check
+	DropsRequests         bool          // it has passed such a check only with "OPTIONS *", which no application sees
 	HungUp                bool          // it failed before the member had sent a byte
 	RequestSent           bool          // the check has sent a request and waited for a response, not only connected
 	TestedFailingEndpoint bool          // CheckTarget.FailingEndpoint was set
-	KnownGoodRequestErr   error         // the check passed, but CheckTarget.KnownGoodRequest fails now
 	SiteDrains            bool          // the member is a load balancer of another site, which drains
 	Took                  time.Duration // duration of the check; 0: it was not necessary
 	Detail                string        // text for the operator if Err is nil
@@ -97,7 +104,7 @@ func (u *Upstream) setCheck(sub string, t CheckTarget, now int64) *Check {
 	if c == nil {
 		c = &Check{upstream: u, down: down, unchecked: unchecked, status: CheckStatus{SubDomain: sub}}
 		u.checks[part] = c
-		u.failureRecord.Or(noResponseSinceCheck) // so that RecordResponseHeaders reports the first response
+		u.failureRecord.Or(noResponseSinceCheck) // it has not responded yet
 		if u.Requests() == 0 {                   // a member that already serves requests continues during its first check
 			u.changeFlags(unchecked, 0)
 		}
@@ -133,8 +140,9 @@ func (c *Check) Target() CheckTarget {
 		c.failingEndpoint = nil // a request has succeeded since then
 	}
 	t := c.target
-	if t.FailingEndpoint = c.failingEndpoint; t.FailingEndpoint != nil {
-		t.KnownGoodRequest = u.knownGoodRequests[t.FailingEndpoint]
+	t.FailingEndpoint = c.failingEndpoint
+	if c.wasSlow && u.flags.Load()&c.down != 0 {
+		t.Patience = max(slowCheckTimeout, t.Health.Timeout)
 	}
 	return t
 }
@@ -202,10 +210,16 @@ func (c *Check) RecordResult(now int64, r CheckResult) (untilNext time.Duration)
 	u.mu.Lock()
 	h := c.target.Health
 	c.target.judgeHangUp(&r)
+	if r.Slow && u.failureRecord.Load()&noResponseSinceCheck == 0 && u.failuresSinceSuccess() == 0 {
+		r = CheckResult{RequestSent: true, Detail: "responds to requests"} // only the page of the check is slow
+	}
 	c.updateStatusLocked(now, &r)
 	good, bad := c.goodInARow, c.badInARow
 	decides, failure := r.TestedFailingEndpoint && c.failingEndpoint != nil && u.flags.Load()&ejectedFlags == 0, c.failureText
-	err := cmp.Or(r.Err, r.KnownGoodRequestErr)
+	err := r.Err
+	if err == nil && h.isFailure(r.Status) {
+		err = fmt.Errorf("it responded with status %d", r.Status)
+	}
 	isSite := c.target.Endpoint.MemberTLS.Site
 	if decides && (err == nil || u.failuresSinceSuccess() == 0) {
 		c.failingEndpoint = nil
@@ -220,6 +234,7 @@ func (c *Check) RecordResult(now int64, r CheckResult) (untilNext time.Duration)
 	}
 	switch {
 	case !decides || u.failuresSinceSuccess() == 0: // a request has succeeded meanwhile
+	case r.Slow: // it gets no new sessions after health.fall, but an ejection would end its old ones
 	case err != nil:
 		flag := flagEjectedFailing
 		if r.Refused || r.NoResponse {
@@ -252,6 +267,14 @@ func (c *Check) updateStatusLocked(now int64, r *CheckResult) {
 	s.CheckedAt, s.Took, s.Detail = time.Unix(0, now), r.Took, r.Detail
 	s.Checks++
 	c.hangs = r.NoResponse && !r.Refused
+	u := c.upstream
+	if c.wasSlow = r.Slow || c.wasSlow && ok && u.flags.Load()&c.down != 0; r.Slow {
+		u.slowFrom.CompareAndSwap(0, now-int64(r.Took))
+	} else if ok && c.wasSlow { // it can stay down until health.rise
+		u.slowFrom.Store(now)
+	} else {
+		u.slowFrom.Store(0)
+	}
 	if ok {
 		c.goodInARow, c.badInARow = min(c.goodInARow+1, 1<<20), 0
 		return
@@ -274,7 +297,7 @@ func (c *Check) handlePassed(now int64, h *HealthConfig, good int, r *CheckResul
 	}
 	ejected := n & ejectedFlags
 	// A connection alone does not show that the member responds.
-	responds := r.RequestSent && r.KnownGoodRequestErr == nil
+	responds := r.RequestSent && (ejected != flagEjectedFailing || !r.DropsRequests && !h.isFailure(r.Status))
 	returns := responds && ejected != 0 && ejected != flagEjectedByOperator && (good >= h.Rise || ejected == flagEjectedByPeer)
 	switch {
 	case n&c.down != 0 && good >= h.Rise:

@@ -121,22 +121,23 @@ func (c *Cluster) countEnd(status int) {
 // ListenerView is a cluster as one kind of listener sees it: its members, with
 // the ports to which requests from this listener go.
 type ListenerView struct {
-	publicPort   uint16
-	tls          bool
-	isUnmapped   bool // it has all members, at their own ports
-	hasFound     bool // see hasFoundMember
-	config       *ClusterConfig
-	state        *ClusterState
-	zones        *zoneViews // nil: the zone of a member does not matter
-	healthCounts *healthCounts
-	slots        []memberSlot
-	policy       Policy
-	picker       Picker
-	weightSums   []int         // for each member, the sum of its weight and all before it; nil: all weights are equal
-	randomSource func() uint64 // see Options.Random
-	sessionIndex sessionIndex
-	backups      *backupUse // that of state; explain keeps it when it replaces state
-	outages      *outageWatch
+	publicPort     uint16
+	tls            bool
+	isUnmapped     bool // it has all members, at their own ports
+	hasFound       bool // see hasFoundMember
+	config         *ClusterConfig
+	state          *ClusterState
+	zones          *zoneViews // nil: the zone of a member does not matter
+	healthCounts   *healthCounts
+	slots          []memberSlot
+	policy         Policy
+	picker         Picker
+	responseHeader time.Duration // timeouts.response_header of the cluster; 0: no limit
+	weightSums     []int         // for each member, the sum of its weight and all before it; nil: all weights are equal
+	randomSource   func() uint64 // see Options.Random
+	sessionIndex   sessionIndex
+	backups        *backupUse // that of state; explain keeps it when it replaces state
+	outages        *outageWatch
 }
 
 // view returns the view for requests on a public port. It returns nil if no
@@ -213,6 +214,7 @@ func (c *Cluster) addView(l Listener, r *Router) {
 		v.slots = append(v.slots, memberSlot{u.loadState, u.subDomainMask(c.Config.Key.SubDomain), 1 / float64(u.Weight()), e})
 	}
 	v.healthCounts = &healthCounts{slots: v.slots}
+	v.responseHeader = c.Config.Timeouts.ResponseHeader.Or(r.cfg.ResponseHeader)
 	v.sumWeights()
 	if len(v.slots) > 0 {
 		v.picker = v.pickerLocked()

@@ -22,6 +22,8 @@ type Config struct {
 	AdminHost string            // has the admin API; empty: none
 	FailOver  bool              // false: after a failed connection, do not try another member
 	Members   map[string]string // for each domain, a checksum of the members that the file names
+
+	ResponseHeader time.Duration // for clusters without their own; 0: no limit
 }
 
 // Filters is what package proxy does to the requests of a cluster. Routing only carries it.

@@ -215,30 +215,3 @@ func (u *Upstream) avoidedBy(client uint64, now int64) bool {
 	}
 	return slices.Contains(a.clients[:], client)
 }
-
-// KnownGoodRequest is a GET request that a member has responded to. If others
-// fail, the health check repeats it.
-type KnownGoodRequest struct {
-	Host, Path string
-	// Headers has the lines for client and tenant, and those of request_headers. Without them, the member could take a
-	// stranger's request for one from its own network, or act for all tenants.
-	Headers string
-}
-
-// RememberRequest stores a request that the member has responded to. Call it
-// when RecordResponseHeaders returns true.
-func (e *Endpoint) RememberRequest(good KnownGoodRequest) {
-	u := e.Upstream
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if w := u.knownGoodRequests[e]; w != nil && *w == good {
-		return
-	}
-	if !slices.Contains(u.Endpoints(), e) { // a check would repeat it with the settings from before a reload
-		return
-	}
-	if u.knownGoodRequests == nil {
-		u.knownGoodRequests = map[*Endpoint]*KnownGoodRequest{}
-	}
-	u.knownGoodRequests[e] = &good
-}

@@ -111,16 +111,8 @@ func TestCheckDecides(t *testing.T) {
 			t.Fatalf("%d failures: %d urgent checks, want %d", n, asked, want)
 		}
 	}
-	if !v.RecordResponseHeaders(e, 200, int64(time.Millisecond), w.now) || v.RecordResponseHeaders(e, 200, int64(time.Millisecond), w.now) {
-		t.Fatal("want to remember the first response after a check, and only this one")
-	}
-	good := KnownGoodRequest{Host: "as.test", Path: "/ok", Headers: "X-Real-IP: ::1\r\n"}
-	e.RememberRequest(good)
 	fail(4, 0)
 	fail(9, 1)
-	if got := c.Target().KnownGoodRequest; got == nil || *got != good {
-		t.Fatalf("the check repeats %+v", got)
-	}
 
 	told := len(w.told)
 	c.RecordResult(w.now, CheckResult{}) // began before the failures
@@ -148,17 +140,19 @@ func TestCheckDecides(t *testing.T) {
 		t.Fatal("the check is still urgent after a success")
 	}
 
-	// The member responds to the check, but no longer to what worked before.
+	// The member responds to the check, but with a server error too.
 	fail(5, 1)
-	closed := CheckResult{RequestSent: true, TestedFailingEndpoint: true, KnownGoodRequestErr: errors.New("it closed the connection")}
+	closed := CheckResult{RequestSent: true, TestedFailingEndpoint: true, Status: 503}
+	c.target.Health.ServerErrors = true
 	c.RecordResult(w.now, closed)
 	w.want(t, 0, StateEjected)
-	if got := e.Upstream.Status(w.now).Reason; !strings.HasSuffix(got, "closed; check: it closed the connection") {
+	if got := e.Upstream.Status(w.now).Reason; !strings.HasSuffix(got, "closed; check: it responded with status 503") {
 		t.Fatalf("reason %q", got)
 	}
 	for range 5 {
 		w.now += second
 		c.RecordResult(w.now, closed)
+		c.RecordResult(w.now, CheckResult{RequestSent: true, TestedFailingEndpoint: true, DropsRequests: true})
 	}
 	w.want(t, 0, StateEjected)
 	c.RecordResult(w.now, CheckResult{RequestSent: true, TestedFailingEndpoint: true})

@@ -33,10 +33,10 @@ type HealthConfig struct {
 	Fall int `key:"fall" default:"3" min:"1" max:"100"`
 	// good checks in a row until Jetway uses it again
 	Rise int `key:"rise" default:"2" min:"1" max:"100"`
-	// failed requests in a row until a health check decides whether Jetway ejects the member. The repeated request can be of a tenant whose application
-	// fails everywhere, or that is deleted by now. Four times as many, of three clients, tenants and paths, eject it in any case. Below that, a member that has got no `GET` only needs to pass its check.
-	// If it stays, the last three clients that failed there go to other members for 30 s, which `members` does not show; a proxy that is not in `trusted_proxies` is one client.
-	// The repeated request must begin its response within `timeout`, and only its status counts. Requests whose clients leave first are no failures, so keep `timeouts.response_header` below their patience. The repeated request can be a long poll, and then takes its message or ejects the member, unless its rule has `long_requests`; 0: never
+	// failed requests in a row until a health check decides whether Jetway ejects the member. Four times as many, of three
+	// clients, tenants and paths, eject it in any case. If it stays, the last three clients that failed there go to other
+	// members for 30 s, which `members` does not show; a proxy that is not in `trusted_proxies` is one client. Requests
+	// whose clients leave first are no failures, so keep `timeouts.response_header` below their patience; 0: never
 	Failures int `key:"failures" default:"5" max:"10000"`
 	// responses with status 500, 502, 503 and 504 count as failed requests
 	ServerErrors bool `key:"server_errors"`

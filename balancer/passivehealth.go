@@ -53,31 +53,28 @@ func (v *ListenerView) RecordLastingFailure(e *Endpoint, from RequestOrigin, beg
 }
 
 // RecordResponseHeaders records that the response headers arrived, took
-// nanoseconds after the request was sent. It returns true for one fast response
-// after each health check; the caller should then call
-// Endpoint.RememberRequest.
-func (v *ListenerView) RecordResponseHeaders(e *Endpoint, status int, took, now int64) (remember bool) {
+// nanoseconds after the request was sent.
+func (v *ListenerView) RecordResponseHeaders(e *Endpoint, status int, took, now int64) {
 	v.outages.recordResponse(now)
-	first := e.failureRecord.Load()&noResponseSinceCheck != 0
-	if first {
+	if e.failureRecord.Load()&noResponseSinceCheck != 0 {
 		e.failureRecord.And(^uint32(noResponseSinceCheck))
 	}
-	failed := status >= 500
-	if failed {
+	if status >= 500 {
 		e.Upstream.addRecentFailure(now)
 		took = max(took, failureLatency)
 	}
 	if v.policy.ComparesLatency {
 		e.Upstream.recordLatency(now, took)
 	}
-	return first && !failed && took <= int64(v.config.Health.Timeout)/4
 }
 
 // IsFailureStatus reports whether a response with this status counts as a
 // failure. The caller should then call RecordFailure, not RecordSuccess. 501 and
 // 505 do not count, because they mean that the request is wrong.
-func (v *ListenerView) IsFailureStatus(status int) bool {
-	return v.config.Health.ServerErrors && (status == 500 || status >= 502 && status <= 504)
+func (v *ListenerView) IsFailureStatus(status int) bool { return v.config.Health.isFailure(status) }
+
+func (h *HealthConfig) isFailure(status int) bool {
+	return h.ServerErrors && (status == 500 || status >= 502 && status <= 504)
 }
 
 // RecordSuccess records a complete response, or an upgraded connection.

@@ -32,7 +32,6 @@ func TestRebuildClosesUnusedEndpoints(t *testing.T) {
 	r.SetMembers([]Member{{ID: "w", Domain: "shared", Host: "127.0.0.1", HTTPS: 8443}})
 	u := r.Table().Upstreams()[0]
 	old := u.Endpoints()
-	old[0].RememberRequest(KnownGoodRequest{Path: "/"})
 	u.checks[0].failingEndpoint = old[0]
 	if r.Configure(renewed("old")); closed != 0 || len(old) != 2 || !slices.Equal(u.Endpoints(), old) {
 		t.Fatalf("the same configuration closed %d of %d endpoints", closed, len(old))
@@ -40,8 +39,7 @@ func TestRebuildClosesUnusedEndpoints(t *testing.T) {
 	if r.Configure(renewed("new")); closed != 2 || len(u.Endpoints()) != 2 || slices.Contains(u.Endpoints(), old[0]) {
 		t.Fatalf("%d endpoints were closed, and %d are left", closed, len(u.Endpoints()))
 	}
-	old[0].RememberRequest(KnownGoodRequest{Path: "/slow"}) // it has begun before the reload
-	if len(u.knownGoodRequests) > 0 || u.checks[0].failingEndpoint != nil {
+	if u.checks[0].failingEndpoint != nil {
 		t.Fatal("health checks still know the old endpoint")
 	}
 }

@@ -53,9 +53,6 @@ func (r *Rule) IsWork() bool { return r != nil && r.Long == "work" }
 // IsIdle reports whether the rule says that its requests only wait. The rule can be nil.
 func (r *Rule) IsIdle() bool { return r != nil && r.Long == "idle" }
 
-// IsLong reports whether the rule of a request says that it can last long.
-func (d *RoutingDecision) IsLong() bool { return d.rule.IsWork() || d.rule.IsIdle() }
-
 // Portions returns Domain as a Split, or else Split. Routing reads only Split.
 func (r *Rule) Portions() Split {
 	if r.Domain != "" {

@@ -45,6 +45,7 @@ func (r *Router) InheritSilentMembers(all map[string]string) {
 		why, isSilent := all[c.keyLocked()]
 		isSilent = isSilent && (c.target.Health.Type == CheckTCP || !c.status.OK)
 		h, result := c.target.Health, CheckResult{Err: errors.New(why), NoResponse: true}
+		result.Slow = h.Type == CheckTCP // its sessions stay, unless the next check shows worse
 		if isSilent {
 			c.target.judgeHangUp(&CheckResult{}) // as if a member had passed, so that its next hang-up counts too
 			c.updateStatusLocked(r.now(), &result)

@@ -3,7 +3,6 @@ package balancer
 import (
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -54,6 +53,7 @@ type Upstream struct {
 	firstCheckBy    atomic.Int64 // from then on it is used without a first good check
 	stateChangedAt  atomic.Int64 // last change of its state; attempts that began earlier are ignored
 	unreachableFrom atomic.Int64 // when it last became unreachable
+	slowFrom        atomic.Int64 // since when checks can connect, but wait in vain for a response; 0: they do not
 	drainFrom       atomic.Int64 // when it began to drain; 0: not draining
 	slowStartFrom   atomic.Int64 // begin of slow start
 	slowStartFor    atomic.Int64 // duration of slow start, in nanoseconds
@@ -67,12 +67,11 @@ type Upstream struct {
 	checks                []*Check   // by sub-domain; nil: no check
 	ejection              ejectionState
 	failureStreak         failureStreak
-	brokenTenants         map[uint64]bool                 // see RecordBroken; the keys are those of RequestOrigin.Tenant
-	brokenOnPeers         []uint64                        // the same for requests of peers
-	brokenAt              int64                           // when it last broke one of their requests
-	knownGoodRequests     map[*Endpoint]*KnownGoodRequest // the latest one of each port; they are immutable
-	keptInServiceAt       int64                           // when it last stayed in service although requests failed
-	keptInServiceLoggedAt int64                           // when this was last logged
+	brokenTenants         map[uint64]bool // see RecordBroken; the keys are those of RequestOrigin.Tenant
+	brokenOnPeers         []uint64        // the same for requests of peers
+	brokenAt              int64           // when it last broke one of their requests
+	keptInServiceAt       int64           // when it last stayed in service although requests failed
+	keptInServiceLoggedAt int64           // when this was last logged
 }
 
 // upstreamKey identifies an Upstream. If a part of it changes, the member gets
@@ -222,7 +221,6 @@ func (u *Upstream) keepEndpointsLocked(used map[*Endpoint]bool) {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	maps.DeleteFunc(u.knownGoodRequests, func(e *Endpoint, _ *KnownGoodRequest) bool { return isUnused(e) })
 	for _, c := range u.checks {
 		if c != nil && isUnused(c.failingEndpoint) {
 			c.failingEndpoint = nil

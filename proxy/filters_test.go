@@ -13,7 +13,6 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
 
 	"jetway/balancer"
 	"jetway/balancer/session"
@@ -381,46 +380,4 @@ func TestFiltersOfTwoSites(t *testing.T) {
 func headerFilters() []filter.Settings {
 	return []filter.Settings{filter.HSTS(1e12), filter.ResponseHeaders{{Name: "X-Frame-Options", Value: "DENY"}, {Name: "Server"}},
 		filter.RequestHeaders{{Name: "X-Who", Value: "{tenant} {plan} {client} {request_id}"}, {Name: "Accept", Value: "text/x", Add: true}, {Name: "User-Agent"}}}
-}
-
-// TestHealthCheckRepeatsWhatTheMemberGot: the client's own host and path can lead outside of the rewrite. Without a header of
-// Jetway, the member could run what it has refused, or act for all tenants.
-func TestHealthCheckRepeatsWhatTheMemberGot(t *testing.T) {
-	t.Parallel()
-	headers := filter.RequestHeaders{{Name: "X-Role", Value: "guest{query}{header_cookie}"}, {Name: "X-Real-IP"}}
-	f := func(status int, target string, to filter.NewPath, want balancer.KnownGoodRequest) {
-		t.Helper()
-		health := balancer.HealthConfig{Type: balancer.CheckTCP, Interval: far, Timeout: far, Failures: 1, Fall: 1, Rise: 1}
-		member := func(c net.Conn) {
-			buf := make([]byte, 4096)
-			for _, err := c.Read(buf); err == nil; _, err = c.Read(buf) {
-				fmt.Fprintf(c, "HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n", status)
-			}
-		}
-		p := startFiltered(t, balancer.ClusterConfig{Health: health}, member, headers, &filter.URLRewrite{Hostname: "inner.test:81", Path: to})
-		table := p.router.Table()
-		check := table.Checks()[0]
-		p.expect(t, "GET "+target+"\nCookie: a=b", fmt.Sprint("HTTP/1.1 ", status))
-		harness.Eventually(t, "a failure calls for the check", func() bool { // the success can be recorded after it
-			var d balancer.RoutingDecision
-			table.Route(&balancer.Request{Host: []byte("a.test"), Path: []byte("/"), PublicPort: 80}, &d)
-			now := time.Now().UnixNano()
-			d.View.RecordBrokenAttempt(table.Upstreams()[0].Endpoints()[0], balancer.RequestOrigin{Client: 1, Tenant: 1, Path: 1}, now, now, "closed")
-			target, got := check.Target(), balancer.KnownGoodRequest{}
-			if target.KnownGoodRequest != nil {
-				got = *target.KnownGoodRequest
-			}
-			if target.FailingEndpoint != nil && got != want {
-				t.Errorf("after status %d, it repeats %+v", status, got)
-			}
-			return target.FailingEndpoint != nil
-		})
-	}
-	client, role, public := "X-Forwarded-For: 127.0.0.1\r\n", "X-Role: guest\r\n", filter.NewPath{Prefix: "/public"}
-	f(200, "/reset?a", public, balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/reset", Headers: client + role})
-	f(200, "/reset?a", filter.NewPath{Full: "/index.php?public=1"}, balancer.KnownGoodRequest{Host: "inner.test", Path: "/index.php?public=1", Headers: client + role})
-	f(200, "/t/acme/reset", public, balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/t/acme/reset", Headers: client + "X-Tenant-Name: acme\r\n" + role})
-	for _, status := range []int{302, 304, 401, 403, 404} {
-		f(status, "/reset", public, balancer.KnownGoodRequest{})
-	}
 }

@@ -39,15 +39,6 @@ func TestClientBehindProxies(t *testing.T) {
 	}
 }
 
-func TestCheckRepeatsNoUnknownClientAsProxy(t *testing.T) {
-	for _, list := range []string{"unknown", "192.0.2.1,"} {
-		x := requestOf(t, "GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-For: "+list+"\r\n\r\n", "10.0.0.1", "10.0.0.0/8")
-		if got := x.forCheck().Headers; strings.Contains(got, "10.0.0.1") {
-			t.Errorf("%s: the member gets %q", list, got)
-		}
-	}
-}
-
 // TestForwardingByHops: the value of the outermost trusted proxy counts, in
 // every form that proxies use, and not that of the client.
 func TestForwardingByHops(t *testing.T) {

@@ -1,13 +1,9 @@
 package proxy
 
 import (
-	"bytes"
 	"errors"
 	"syscall"
 	"time"
-
-	"jetway/balancer"
-	"jetway/tenant"
 )
 
 // Requests show whether a member works (passive health check). Errors of the
@@ -73,28 +69,7 @@ func (a *attempt) reportFailure(f fault, stale bool) {
 // request was sent.
 func (a *attempt) reportHeaders(from time.Time) {
 	r, took := a.request, int64(a.responseTime)
-	if r.decision.View.RecordResponseHeaders(a.endpoint, r.grpc.statusForHealth(&a.head), took, from.UnixNano()+took) && r.mayRepeatInCheck(a.head.Status) {
-		a.endpoint.RememberRequest(r.forCheck())
-	}
-}
-
-// mayRepeatInCheck reports whether a health check may repeat a request that got this status. The member may have refused or redirected
-// it for a header that the repetition lacks, or have been quick only for a 304. A path parameter can be a session ID, and a long poll
-// would take the next message of its client.
-func (r *request) mayRepeatInCheck(status int) bool {
-	return status/100 == 2 && string(r.head.Method) == "GET" && r.head.Upgrade == "" && bytes.IndexByte(r.head.Path, ';') < 0 && !r.decision.IsLong()
-}
-
-// forCheck returns the request as the member has got it, but only with the query of a rewrite. Clients must not choose its other paths or tenants.
-func (r *request) forCheck() balancer.KnownGoodRequest {
-	client := r.forwarding.Known().String()
-	lines := r.appendTenantNames([]byte("X-Forwarded-For: " + client + "\r\nX-Real-IP: " + client + "\r\n"))
-	for i := range r.head.Fields {
-		if f := &r.head.Fields[i]; f.IsAboutTenant() && !f.Drop && r.decision.Tenant.Outcome == tenant.None { // of a trusted proxy
-			lines = append(lines, f.Line...)
-		}
-	}
-	return balancer.KnownGoodRequest{Host: string(r.hostForMember()), Path: string(r.filters.Target(r.head.Path)), Headers: string(r.filters.EditRepetition(lines))}
+	r.decision.View.RecordResponseHeaders(a.endpoint, r.grpc.statusForHealth(&a.head), took, from.UnixNano()+took)
 }
 
 // reportComplete reports a response to the balancer that is complete for the client.

@@ -24,6 +24,7 @@ func (c *Config) RoutingConfig(d tenant.Directory, numbers *tenant.PlanNumbers) 
 		resolver.SetServices(c.serviceNames())
 	}
 	b := balancer.Config{Origin: c.Proxy.Origin, Clusters: slices.Concat(c.Clusters, c.siteClusters()), Tenants: resolver, FailOver: c.FailOver, AdminHost: c.Admin.Host}
+	b.ResponseHeader = c.Proxy.Timeouts.ResponseHeader
 	texts := map[string]unique.Handle[balancer.MemberTexts]{}
 	for i := range b.Clusters {
 		m := &b.Clusters[i].MemberTLS

@@ -3,6 +3,7 @@ package probe
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
@@ -34,46 +35,53 @@ const (
 	restTimeout = 100 * time.Millisecond
 )
 
-// probeAll is probe for a member whose checks can have a port of their own. If requests may fail, it then
-// also tries their port.
+// probeAll is probe for a member with several ports. If requests may fail at another one than that of the check, it then
+// also tries theirs.
 func (p *Prober) probeAll(ctx context.Context, j *job, t *balancer.CheckTarget, sendRequest bool) (balancer.CheckResult, bool) {
-	if t.Separate == nil {
-		return p.probe(ctx, j, t, sendRequest)
+	own, usual := *t, *t
+	own.Endpoint = cmp.Or(t.Separate, t.Endpoint)
+	usual.Endpoint, usual.Health.Type = cmp.Or(t.FailingEndpoint, t.Endpoint), balancer.CheckTCP
+	r, ran := p.probe(ctx, j, &own, sendRequest && t.Separate == nil)
+	if r.Err != nil && t.Separate != nil { // requests may still work, so health.fall applies
+		r.Err, r.Refused = fmt.Errorf("port %s: %w", t.Separate.Port(), r.Err), false
 	}
-	separate, usual := *t, *t
-	separate.Endpoint, usual.Health.Type = t.Separate, balancer.CheckTCP
-	r, ran := p.probe(ctx, j, &separate, false)
-	if r.Err != nil {
-		r.Err, r.Refused = fmt.Errorf("port %s: %w", t.Separate.Port(), r.Err), false // requests may still work, so health.fall applies
-	}
-	if r.Err != nil || !ran || !sendRequest {
+	if r.Err != nil || !ran || !sendRequest || usual.Endpoint == own.Endpoint {
 		return r, ran
 	}
-	if other, ran := p.probe(ctx, j, &usual, true); other.Err != nil || !ran {
-		return other, ran
+	other, ran := p.probe(ctx, j, &usual, true)
+	if other.Err == nil {
+		other.Detail, other.SiteDrains = r.Detail, r.SiteDrains
 	}
-	r.RequestSent = true
-	return r, true
+	return other, ran
 }
 
 // probe makes one check. It returns false if the check could not run because of
-// a problem on this machine. If sendRequest is set, a check of type tcp also
-// sends a request and waits for a response.
+// a problem on this machine. If sendRequest is set, a check of type tcp or tls also
+// sends a request and waits for any response.
 func (p *Prober) probe(ctx context.Context, j *job, t *balancer.CheckTarget, sendRequest bool) (_ balancer.CheckResult, ran bool) {
-	// OPTIONS * is about the server, not about a resource (RFC 9110, 9.3.7), so it has no side effects. But some servers hang up on it.
-	// Python's websockets hangs up on all but GET.
-	r, ran := p.probeWith(ctx, j, t, sendRequest, "OPTIONS *")
-	for _, request := range [...]string{"HEAD /", "GET /"} {
-		if t.Health.Type == balancer.CheckTCP && r.HungUp && !r.NoResponse {
-			r, ran = p.probeWith(ctx, j, t, sendRequest, request)
+	path := cmp.Or(t.Health.Path, "/")
+	r, ran := p.probeWith(ctx, j, t, sendRequest, "HEAD "+path)
+	// Some healthy servers hang up: Python's websockets on all but GET, and nginx with "return 444" on all that it can parse.
+	// Only they get OPTIONS *, on which applications such as Next.js fail.
+	for _, request := range [...]string{"GET " + path, "OPTIONS *"} {
+		if !takesAnyResponse(t) || !sendRequest || !ran || r.Err == nil || r.NoResponse ||
+			!r.HungUp && !t.Endpoint.TLS && !t.Endpoint.HTTP2 { // these send bytes before they hang up
+			break
 		}
+		r, ran = p.probeWith(ctx, j, t, sendRequest, request)
+		r.DropsRequests = request == "OPTIONS *"
 	}
 	return r, ran
 }
 
+// takesAnyResponse reports whether the operator has not said which response is good.
+func takesAnyResponse(t *balancer.CheckTarget) bool {
+	return t.Health.Type == balancer.CheckTCP || t.Health.Type == balancer.CheckTLS
+}
+
 // probeWith takes the method and target for a check that has no request of its own.
 func (p *Prober) probeWith(ctx context.Context, j *job, t *balancer.CheckTarget, sendRequest bool, request string) (_ balancer.CheckResult, ran bool) {
-	began := time.Now()
+	began, whole := time.Now(), ctx
 	ctx, cancel := context.WithTimeout(ctx, t.Health.Timeout)
 	defer cancel()
 	conn, err := p.opts.Dial(ctx, t.Endpoint)
@@ -84,9 +92,13 @@ func (p *Prober) probeWith(ctx context.Context, j *job, t *balancer.CheckTarget,
 		return balancer.CheckResult{Err: shortError(err, t), NoResponse: true, RequestSent: sendRequest, Refused: errors.Is(err, syscall.ECONNREFUSED)}, true
 	}
 	defer conn.Close()
-	if deadline, ok := ctx.Deadline(); ok {
-		conn.SetDeadline(deadline)
+	if t.Patience > 0 && takesAnyResponse(t) {
+		t = new(*t)
+		t.Health.Timeout = t.Patience
 	}
+	ctx, cancel = context.WithDeadline(whole, began.Add(t.Health.Timeout))
+	defer cancel()
+	conn.SetDeadline(began.Add(t.Health.Timeout))
 	h, watched := &t.Health, &watchedConn{Conn: conn}
 	conn = watched
 	sendRequest = sendRequest || h.Type == balancer.CheckHTTP || h.Type == balancer.CheckGRPC
@@ -95,7 +107,8 @@ func (p *Prober) probeWith(ctx context.Context, j *job, t *balancer.CheckTarget,
 		if h.Type == balancer.CheckTCP && t.Endpoint.MemberTLS.HostAsSNI && refusesName(err) { // it may accept only the names that clients use
 			return balancer.CheckResult{RequestSent: true, Detail: "responds", Took: time.Since(began)}, true
 		} else if err != nil {
-			return balancer.CheckResult{Err: shortError(err, t), NoResponse: timedOut(err), HungUp: !watched.hasData.Load(), RequestSent: true}, true
+			return balancer.CheckResult{Err: shortError(err, t), NoResponse: timedOut(err), HungUp: !watched.hasData.Load(),
+				Slow: timedOut(err) && h.Type == balancer.CheckTCP, RequestSent: true}, true
 		}
 		conn = c
 	}
@@ -112,7 +125,8 @@ func (p *Prober) probeWith(ctx context.Context, j *job, t *balancer.CheckTarget,
 	case h.Type == balancer.CheckGRPC:
 		r.Detail, err = checkGRPC(conn, t)
 	case sendRequest:
-		r.Detail, err = awaitAnyResponse(conn, t, request)
+		r.Status, err = p.awaitAnyResponse(conn, t, request)
+		r.Detail, r.Slow = "responds", timedOut(err)
 	case h.Type == balancer.CheckTCP:
 		r.Detail, r.RequestSent = "connected", false
 	}
@@ -149,47 +163,6 @@ func readRest(conn net.Conn, e *balancer.Endpoint) {
 	}
 	conn.SetReadDeadline(time.Now().Add(restTimeout))
 	io.CopyN(io.Discard, conn, bodySizeMax)
-}
-
-// repeatRequest sends a request again that the member has responded to. Any
-// response is good if a client would get it.
-func (p *Prober) repeatRequest(ctx context.Context, j *job, t *balancer.CheckTarget) error {
-	ctx, cancel := context.WithTimeout(ctx, t.Health.Timeout)
-	defer cancel()
-	conn, err := p.opts.Dial(ctx, t.FailingEndpoint)
-	if err != nil {
-		if ctx.Err() == context.Canceled || isLocalProblem(err) {
-			return nil
-		}
-		return shortError(err, t)
-	}
-	defer conn.Close()
-	if deadline, ok := ctx.Deadline(); ok {
-		conn.SetDeadline(deadline)
-	}
-	if t.FailingEndpoint.TLS {
-		if conn, err = p.handshake(ctx, conn, j, t.FailingEndpoint, t.KnownGoodRequest.Host); err != nil {
-			return shortError(err, t)
-		}
-	}
-	conn = p.beginHTTP2(ctx, conn, t.FailingEndpoint)
-	defer conn.Close()
-	defer readRest(conn, t.FailingEndpoint)
-	good := t.KnownGoodRequest
-	head := "GET " + good.Path + " HTTP/1.1\r\nHost: " + good.Host + "\r\n" + good.Headers
-	for _, f := range [...][2]string{{"User-Agent", userAgent}, {"Accept", "*/*"}} {
-		if !strings.Contains(strings.ToLower(head), "\n"+strings.ToLower(f[0])+":") {
-			head += f[0] + ": " + f[1] + "\r\n"
-		}
-	}
-	if _, err = fmt.Fprint(conn, head, "Connection: close\r\n\r\n"); err != nil {
-		return shortError(err, t)
-	}
-	status, _, err := p.opts.ReadResponse(conn, 0)
-	if err == nil && t.Health.ServerErrors && status >= 500 {
-		return fmt.Errorf("it responded with status %d", status)
-	}
-	return shortError(err, t)
 }
 
 // beginHTTP2 returns conn, or one for a request over HTTP/2 if the member speaks that.
@@ -316,7 +289,7 @@ func isGoodStatus(status int, good []balancer.StatusRange) bool {
 	return false
 }
 
-// hostFor returns the Host of a request to an address. Many applications for Node append the target to it, and crash if that
+// hostFor returns the Host of a request. Many applications for Node append the target to it, and crash if that
 // gives no URL, as a * after a port or a bracket does.
 func hostFor(request, address string) string {
 	host, _, err := net.SplitHostPort(address)
@@ -329,23 +302,14 @@ func hostFor(request, address string) string {
 	return host
 }
 
-// awaitAnyResponse sends a request with this method and target.
-func awaitAnyResponse(conn net.Conn, t *balancer.CheckTarget, request string) (string, error) {
-	_, err := io.WriteString(conn, request+" HTTP/1.1\r\nHost: "+hostFor(request, t.Endpoint.Address)+"\r\nUser-Agent: "+userAgent+"\r\nConnection: close\r\n\r\n")
-	if err != nil {
-		return "", err
+// awaitAnyResponse sends a request with this method and target. Any response is good if a client would get it.
+func (p *Prober) awaitAnyResponse(conn net.Conn, t *balancer.CheckTarget, request string) (status int, err error) {
+	_, err = fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: %s\r\nUser-Agent: %s\r\nAccept: */*\r\nConnection: close\r\n\r\n",
+		request, hostFor(request, t.Endpoint.Address), userAgent)
+	if err == nil {
+		status, _, err = p.opts.ReadResponse(conn, 0)
 	}
-	var head [12]byte
-	n, err := io.ReadFull(conn, head[:])
-	switch {
-	case n == 0 && errors.Is(err, io.EOF):
-		return "", errors.New("connection closed without a response")
-	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
-		return "", err
-	case !bytes.HasPrefix(bytes.TrimLeft(head[:], "\r\n"), []byte("HTTP/")):
-		return "", errors.New("the response is not HTTP")
-	}
-	return "responds", nil
+	return status, err
 }
 
 // shortError returns a short text for the usual network errors.

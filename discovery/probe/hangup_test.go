@@ -36,11 +36,14 @@ func TestHangingUp(t *testing.T) {
 	}
 }
 
-func TestHangingUpOnOptions(t *testing.T) {
+// TestOtherMethodsOnlyAfterHangingUp: applications that respond to HEAD must not get OPTIONS *, on which some fail.
+func TestOtherMethodsOnlyAfterHangingUp(t *testing.T) {
 	t.Parallel()
-	for _, isDead := range []bool{true, false} {
+	f := func(accepted, want string) {
+		t.Helper()
+		methods := make(chan string, 3)
 		member := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			if isDead || r.Method != http.MethodGet {
+			if methods <- r.Method; r.Method != accepted {
 				panic(http.ErrAbortHandler)
 			}
 		}))
@@ -49,8 +52,34 @@ func TestHangingUpOnOptions(t *testing.T) {
 		defer member.Close()
 		target := balancer.CheckTarget{Endpoint: &balancer.Endpoint{Address: member.Listener.Addr().String()}, Health: standard(balancer.CheckTCP)}
 		target.Health.Timeout = harness.ClientTimeout
-		if r, _ := newSite(t, target.Health, nil).prober.probe(t.Context(), &job{}, &target, true); (r.Err != nil) != isDead || r.HungUp != isDead {
-			t.Errorf("dead: %t, but the result is %+v", isDead, r)
+		r, _ := newSite(t, target.Health, nil).prober.probe(t.Context(), &job{}, &target, true)
+		got, isDead := "", accepted == ""
+		for len(methods) > 0 {
+			got += <-methods + " "
+		}
+		if got != want || (r.Err != nil) != isDead || r.HungUp != isDead {
+			t.Errorf("the member has got %q, and the result is %+v", got, r)
 		}
 	}
+	f("HEAD", "HEAD ")
+	f("GET", "HEAD GET ")
+	f("OPTIONS", "HEAD GET OPTIONS ")
+	f("", "HEAD GET OPTIONS ")
+}
+
+// TestSlowMemberReturns: its page for the check can always take longer than the timeout.
+func TestSlowMemberReturns(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	h := standard(balancer.CheckTCP)
+	member := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(2 * h.Timeout) }))
+	defer member.Close()
+	s := newSite(t, h, nil)
+	s.SetMembers([]balancer.Member{at(t, member.URL)})
+	s.await(t, balancer.StateUp, "")
+	u := s.Table().Upstreams()[0]
+	u.Endpoints()[0].BeginRequest()
+	s.await(t, balancer.StateDown, "no response")
+	u.Endpoints()[0].EndRequest()
+	s.await(t, balancer.StateUp, "")
 }

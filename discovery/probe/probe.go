@@ -190,6 +190,9 @@ func (p *Prober) startDue(ctx context.Context) time.Duration {
 			}
 			return time.Hour // Run continues when a check ends
 		}
+		if p.freeSlots < p.slots/2 {
+			target.Patience = 0 // many members that hang must not delay the checks of the others
+		}
 		heap.Pop(&p.queue)
 		j.queueIndex, j.late = -1, false
 		p.freeSlots--
@@ -236,16 +239,14 @@ func (p *Prober) runCheck(ctx context.Context, j *job, target balancer.CheckTarg
 	began := time.Now()
 	var r balancer.CheckResult
 	ran := false
-	unlessPaused(target.Health.Timeout, func() error {
+	unlessPaused(max(target.Health.Timeout, target.Patience), func() error {
 		r, ran = p.probeAll(ctx, j, &target, target.FailingEndpoint != nil || j.check.MustSendRequest())
 		return r.Err
 	})
 	if !ran {
 		return
 	}
-	if r.TestedFailingEndpoint = target.FailingEndpoint != nil; r.TestedFailingEndpoint && r.Err == nil && target.KnownGoodRequest != nil {
-		r.KnownGoodRequestErr = unlessPaused(target.Health.Timeout, func() error { return p.repeatRequest(ctx, j, &target) })
-	}
+	r.TestedFailingEndpoint = target.FailingEndpoint != nil
 	p.sent.Add(1)
 	if r.Err != nil {
 		p.failed.Add(1)

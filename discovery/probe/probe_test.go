@@ -328,8 +328,7 @@ func TestTLS(t *testing.T) {
 	s.await(t, balancer.StateDown, "TLS handshake")
 }
 
-// TestFailuresInARow: failed requests cause a check at once. It repeats a request
-// that worked, and the member stays in service if this still works.
+// TestFailuresInARow: failed requests cause a check at once. The member stays in service if it passes.
 func TestFailuresInARow(t *testing.T) {
 	t.Parallel()
 	f := func(roots bool, h balancer.HealthConfig) {
@@ -338,17 +337,16 @@ func TestFailuresInARow(t *testing.T) {
 			h.Interval = 10 * time.Minute     // no other check comes in time
 			h.Timeout = harness.ClientTimeout // so a busy machine must not fail this one
 			var closed atomic.Bool
-			var repeated atomic.Int64
+			var asked atomic.Int64
 			handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.URL.Path == "/works" && r.Host == "shop.test" && r.Header.Get("X-Forwarded-For") == "192.0.2.7" && r.Header.Get("X-Real-IP") == "192.0.2.7" && r.UserAgent() == userAgent &&
-					r.Header.Get("X-Tenant-Id") == "7" && len(r.Header["Accept"]) == 1 {
-					repeated.Add(1)
-					if closed.Load() {
-						panic(http.ErrAbortHandler)
-					}
+				if asked.Add(1); closed.Load() {
+					panic(http.ErrAbortHandler)
+				} else if r.URL.Path != h.Path || r.UserAgent() != userAgent {
+					t.Errorf("the member has got %s %s", r.Method, r.URL)
 				}
 			})
 			server, pool := httptest.NewUnstartedServer(handler), (*x509.CertPool)(nil)
+			server.Config.DisableGeneralOptionsHandler = true
 			if roots {
 				server.StartTLS()
 				pool = x509.NewCertPool()
@@ -362,7 +360,7 @@ func TestFailuresInARow(t *testing.T) {
 			s.await(t, balancer.StateUp, "")
 			v := s.route(t).View
 			e := s.Table().Upstreams()[0].Endpoints()[0]
-			e.RememberRequest(balancer.KnownGoodRequest{Host: "shop.test", Path: "/works", Headers: "X-Forwarded-For: 192.0.2.7\r\nX-Real-IP: 192.0.2.7\r\nX-Tenant-Id: 7\r\naccept: text/x\r\n"})
+			asked.Store(0)
 			fail := func() {
 				now := time.Now().UnixNano()
 				for range 5 {
@@ -371,13 +369,13 @@ func TestFailuresInARow(t *testing.T) {
 			}
 			fail()
 			harness.Eventually(t, "a check decides", e.HasAvoidingClients)
-			if st := s.status(); st.State != balancer.StateUp || repeated.Load() != 1 {
-				t.Fatalf("the request was repeated %d times: %+v", repeated.Load(), st)
+			if st := s.status(); st.State != balancer.StateUp || asked.Load() != 1 {
+				t.Fatalf("it was asked %d times: %+v", asked.Load(), st)
 			}
 			closed.Store(true)
 			time.Sleep(time.Second) // until the next such check is allowed
 			fail()
-			if st := s.await(t, balancer.StateEjected, ""); !strings.Contains(st.Reason, "closed the connection") {
+			if st := s.await(t, balancer.StateEjected, ""); !strings.Contains(st.Reason, "without a response") {
 				t.Fatalf("%+v", st)
 			}
 		})
@@ -418,8 +416,11 @@ func TestSilenceIsNoPause(t *testing.T) {
 			go io.Copy(io.Discard, member)
 			return c, nil
 		}}, zerolog.Nop())
-		target := balancer.CheckTarget{FailingEndpoint: &balancer.Endpoint{}, KnownGoodRequest: &balancer.KnownGoodRequest{Path: "/"}, Health: standard(balancer.CheckTCP)}
-		err := unlessPaused(target.Health.Timeout, func() error { return p.repeatRequest(t.Context(), &job{}, &target) })
+		target := balancer.CheckTarget{Endpoint: &balancer.Endpoint{}, Health: standard(balancer.CheckTCP)}
+		err := unlessPaused(target.Health.Timeout, func() error {
+			r, _ := p.probe(t.Context(), &job{}, &target, true)
+			return r.Err
+		})
 		if err == nil || sent != 1 {
 			t.Errorf("%d requests: %v", sent, err)
 		}

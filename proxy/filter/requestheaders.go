@@ -68,24 +68,6 @@ func (list RequestHeaders) New(*Env) (Filter, error) {
 	}}, nil
 }
 
-// EditRepetition applies request_headers to the lines of a request that a health check repeats. That has neither the
-// headers nor the query of the client, so placeholders do not find them either.
-func (r *Runner) EditRepetition(lines []byte) []byte {
-	if r.chain == nil {
-		return lines
-	}
-	q, other := r.Request, &Runner{Exchange: r.Exchange}
-	other.Request, other.edits, other.text = &http1.Request{Method: q.Method, Target: q.Path, Path: q.Path, RawHost: q.RawHost, Host: q.Host}, nil, nil
-	for i := range r.chain.filters {
-		for _, f := range [...]*instance{r.addedTo(i), r.at(i)} {
-			if f != nil && f.adds && f.Request != nil {
-				f.Request(&other.Exchange)
-			}
-		}
-	}
-	return other.EditHead(append([]byte("\n"), lines...))[1:] // in place of a request line
-}
-
 // parse returns the parts of each value.
 func (list RequestHeaders) parse() (values [][]part, err error) {
 	values = make([][]part, len(list))

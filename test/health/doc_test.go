@@ -43,7 +43,7 @@ func serveMember(addr string) {
 	err := http.ListenAndServe(addr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		free <- struct{}{}
 		defer func() { <-free }()
-		if r.Method != http.MethodOptions {
+		if r.Method != http.MethodHead {
 			time.Sleep(work)
 		}
 		fmt.Fprintln(w, addr)

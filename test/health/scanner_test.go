@@ -183,10 +183,10 @@ func TestScanner(t *testing.T) {
 func TestNobodyGetsAResponse(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
-	f := func(file string) {
+	f := func(file, health string) {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
-			s := newShop(t, "{}")
+			s := newShop(t, health)
 			file := filepath.Join(s.members[0].dir, file)
 			if err := os.WriteFile(file, nil, 0o600); err != nil {
 				t.Fatal(err)
@@ -215,6 +215,6 @@ func TestNobodyGetsAResponse(t *testing.T) {
 			s.awaitState(t, "m0", "up")
 		})
 	}
-	f("closed")
-	f("invalid")
+	f("closed", "{type: http}") // for the default check, it is like an nginx that hangs up on other hosts than its own
+	f("invalid", "{}")
 }

@@ -240,7 +240,7 @@ func TestSystemdStopAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	held := make(chan func(), 2)
 	member := harness.StartMember(t, "m", func(c *harness.MemberConn, r *harness.Request) {
-		if strings.HasPrefix(r.Line, "GET ") { // a health check asks a silent member with OPTIONS
+		if strings.HasPrefix(r.Line, "GET ") { // a health check asks a silent member with HEAD
 			ctx, release := context.WithCancel(t.Context())
 			held <- release
 			<-ctx.Done()

@@ -293,7 +293,7 @@ func (s *site) take() (n int) {
 
 // withoutChecks removes health checks from the requests that a member got.
 func withoutChecks(list []harness.Request) []harness.Request {
-	return slices.DeleteFunc(list, func(r harness.Request) bool { return strings.HasPrefix(r.Line, "OPTIONS * ") })
+	return slices.DeleteFunc(list, func(r harness.Request) bool { return strings.HasPrefix(r.Line, "HEAD / ") })
 }
 
 // TestSiteMembersDieUnderLoad: if all members of a site are killed, its requests go on at the other site. It runs
