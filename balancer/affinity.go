@@ -1,7 +1,6 @@
 package balancer
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -37,9 +36,6 @@ type Affinity struct {
 	SourceHeader string `key:"source" is:"address or header:NAME" default:"address"` // the name of the header; empty: the address
 	// the cookie of mode cookie
 	Cookie StickyCookie `key:"cookie"`
-	// SetCookieEvenForOneMember sets a cookie even if there is only one member,
-	// because more can join at any time, or a release can begin.
-	SetCookieEvenForOneMember bool
 	// Keyring encrypts cookies and identifies sessions. It is nil if the mode does
 	// not need it.
 	Keyring *session.ClusterKeyring
@@ -149,6 +145,19 @@ func (v *ListenerView) CookieRouteDrainExpired(route []byte, now int64) bool {
 type sessionIndex struct {
 	members      map[uint64]int32 // key: session.MemberID
 	cookieRoutes map[string]int32 // key: member ID and route
+
+	formerKeyrings []*session.ClusterKeyring
+	hashIDs        []uint64 // see hashID; nil: the usual ones
+}
+
+// addAlias gives the member with index i a second number, unless another one has that.
+func (x *sessionIndex) addAlias(member uint64, i int) {
+	if _, taken := x.members[member]; taken {
+		return
+	}
+	if x.members[member] = int32(i); x.cookieRoutes != nil {
+		x.cookieRoutes[cookieRouteOf(member)] = int32(i)
+	}
 }
 
 // indexSessions creates the index when the view is complete.
@@ -172,11 +181,8 @@ func (v *ListenerView) indexSessions(a *Affinity) {
 				v.sessionIndex.cookieRoutes[u.key.id] = int32(i)
 			}
 		}
-		if _, taken := v.sessionIndex.members[u.formerMemberID]; u.formerMemberID != 0 && !taken {
-			v.sessionIndex.members[u.formerMemberID] = int32(i)
-			if a.Mode == AffinityRoute {
-				v.sessionIndex.cookieRoutes[cookieRouteOf(u.formerMemberID)] = int32(i)
-			}
+		if u.formerMemberID != 0 {
+			v.sessionIndex.addAlias(u.formerMemberID, i)
 		}
 	}
 }
@@ -188,20 +194,6 @@ func (r *Router) formerMemberIDLocked(m *Member, key upstreamKey) uint64 {
 		return old.sessionMemberID
 	}
 	return 0
-}
-
-// CanHaveChoice reports whether there are at least two members to choose from, or a second one can come at any time.
-func (v *ListenerView) CanHaveChoice() bool { return len(v.slots) > 1 || v.hasFound }
-
-// hasFoundMember reports whether a member is not from the configuration.
-func (c *Cluster) hasFoundMember() bool {
-	return slices.ContainsFunc(c.Upstreams, func(u *Upstream) bool { return cmp.Or(u.Member().Source, SourceStatic) != SourceStatic })
-}
-
-// OmitsCookie reports whether the cluster sets no cookie, because it has only one static member.
-func (c *Cluster) OmitsCookie() bool {
-	a := &c.Config.Affinity
-	return a.Mode == AffinityCookie && !a.SetCookieEvenForOneMember && len(c.Upstreams) == 1 && !c.hasFoundMember()
 }
 
 // SessionEndpoint returns the endpoint for the sessions of a member at now
@@ -253,7 +245,7 @@ func (c *Candidates) HashEndpoint(hash uint64, now int64, tried []*Upstream) *En
 		}
 		// The value is between 0 and 1, excluding both, so its logarithm is
 		// finite and not 0.
-		uniform := (float64(mix(hash^u.sessionMemberID)>>11) + 0.5) / (1 << 53)
+		uniform := (float64(mix(hash^v.hashID(i))>>11) + 0.5) / (1 << 53)
 		if score := math.Log(uniform) / float64(u.Weight()); score > highest {
 			best, highest = s.endpoint, score
 		}

@@ -29,6 +29,9 @@ type Cluster struct {
 	subDomains     map[string]*Cluster // of its domain in its service, by name
 	namedAllowance string              // see RoutingDecision.allowance
 	edition        edition
+
+	former       []formerCluster // see findFormer
+	sourceDomain string          // see hashID; empty: its own
 }
 
 // ClusterState has the counters of a cluster. It stays the same when the Table
@@ -124,7 +127,6 @@ type ListenerView struct {
 	publicPort     uint16
 	tls            bool
 	isUnmapped     bool // it has all members, at their own ports
-	hasFound       bool // see hasFoundMember
 	config         *ClusterConfig
 	state          *ClusterState
 	zones          *zoneViews // nil: the zone of a member does not matter
@@ -200,7 +202,7 @@ func (c *Cluster) addView(l Listener, r *Router) {
 	isAllowed := len(c.Config.Listeners) == 0 || slices.ContainsFunc(r.cfg.Listeners, func(same Listener) bool {
 		return same.PublicPort == l.PublicPort && same.TLS == l.TLS && slices.Contains(c.Config.Listeners, same.Name)
 	})
-	v := ListenerView{publicPort: l.PublicPort, tls: l.TLS, isUnmapped: true, hasFound: c.hasFoundMember(), config: c.Config, state: c.State, backups: &c.State.backups,
+	v := ListenerView{publicPort: l.PublicPort, tls: l.TLS, isUnmapped: true, config: c.Config, state: c.State, backups: &c.State.backups,
 		policy: policyNamed(c.Config.Balance), randomSource: r.opts.Random, outages: &r.outages, slots: make([]memberSlot, 0, len(c.Upstreams))}
 	for k, u := range c.Upstreams {
 		port, tls := c.Config.PortFor(u.Member(), l, https)
@@ -219,6 +221,7 @@ func (c *Cluster) addView(l Listener, r *Router) {
 	if len(v.slots) > 0 {
 		v.picker = v.pickerLocked()
 		v.indexSessions(&c.Config.Affinity)
+		v.indexFormerSessions(c)
 	}
 	c.views = append(c.views, v)
 }

@@ -231,8 +231,6 @@ func (p *movePlan) planHost(m *Move, h *Host, old *Cluster, current *activeMove)
 			"wait until it uses one, or change its place without a move, which ends its sessions", p.Tenant, m.From, from, m.To)
 	case !a.Enabled() || a.Mode == AffinitySource:
 		p.notes = append(p.notes, fmt.Sprintf("%s: affinity.mode is %s, so all requests move at once", h.Pattern, a.Mode))
-	case old.OmitsCookie() && current == nil:
-		p.notes = append(p.notes, fmt.Sprintf("%s: %s has one member and sets no cookie, so all requests move at once", h.Pattern, from))
 	}
 	m.From = from
 	return nil

@@ -25,6 +25,9 @@ type Release struct {
 	// Replaced has the result of finished releases: which domain serves in place of one that the configuration
 	// or the directory names.
 	Replaced map[string]string `json:"replaced,omitempty"`
+	// Former has the same for each cluster, as "domain/sub-domain", and stays when the configuration has followed.
+	// Sessions that began in the serving one then go on in the other.
+	Former map[string]string `json:"former,omitempty"`
 	// SharedWith has the other services that used From at the start. They keep the release if Service is renamed or removed.
 	SharedWith []string `json:"shared_with,omitempty"`
 }

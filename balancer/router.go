@@ -231,6 +231,7 @@ func (r *Router) buildLocked(t *Table, clusters []*ClusterConfig, members []*Mem
 	}
 	for _, c := range t.clusters {
 		c.checkAt, c.checkRanks = make([]*Endpoint, len(c.Upstreams)), make([]uint8, len(c.Upstreams))
+		c.findFormer(t, r.releases)
 		for _, l := range r.listenersOfLocked(c.Config) {
 			c.addView(l, r)
 		}

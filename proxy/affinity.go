@@ -39,9 +39,12 @@ type sessionState struct {
 	hash             uint64
 	key              session.SessionKey // learned session: its key in the store
 	hasKey           bool
-	cookieNameSuffix [session.CookieNameSuffixSize]byte
-	routeInTarget    [2]int // start and end of the part of the request target that is not forwarded
+	cookieNameSuffix cookieSuffix
+	cookie           session.OpenedCookie // the Jetway cookie that counts; zero: none is valid
+	routeInTarget    [2]int               // start and end of the part of the request target that is not forwarded
 }
+
+type cookieSuffix = [session.CookieNameSuffixSize]byte
 
 // scratch returns the memory for keys and cookies. Many requests need none.
 func (a *affinity) scratch() *session.Scratch {
@@ -69,11 +72,7 @@ func (a *affinity) findSession(failOver bool) fault {
 	}
 	switch a.config = cfg; cfg.Mode {
 	case balancer.AffinityCookie:
-		if cfg.SetCookieEvenForOneMember || r.decision.View == nil || r.decision.View.CanHaveChoice() || r.decision.IsMoving() || r.decision.SplitByChance() != nil {
-			a.readJetwayCookie()
-		} else if a.findJetwayCookie(); !a.stripCookies {
-			a.config = nil
-		}
+		a.readJetwayCookie()
 	case balancer.AffinityLearn:
 		a.findLearnedSession()
 	case balancer.AffinityRoute:
@@ -143,7 +142,7 @@ func (a *affinity) chooseMember(tried []*balancer.Upstream, last *balancer.Endpo
 		return a.sessionEndpoint
 	case a.byHash || a.sessionEndpoint != nil:
 		if a.sessionEndpoint != nil && a.config.Mode == balancer.AffinityCookie {
-			value, _ := a.findJetwayCookie()
+			value, _, _ := a.chooseJetwayCookie()
 			a.hash = session.StableHash(value)
 		}
 		if e := r.decision.HashEndpoint(a.hash, now, tried); e != nil {
@@ -194,17 +193,17 @@ func (a *affinity) readJetwayCookie() {
 	r := a.request
 	cfg, now := a.config, r.startedAt
 	a.cookieNameSuffix, a.mustSetCookie = cfg.Keyring.CookieNameSuffix(a.scratch(), a.tenantID), true
-	value, count := a.findJetwayCookie()
-	if count == 0 {
+	value, ok, isUntidy := a.chooseJetwayCookie()
+	if value == nil {
 		return
 	}
 	a.hasSessionCookie = true
-	o, ok := cfg.Keyring.OpenCookie(a.scratch(), a.tenantID, value)
+	o := &a.cookie
 	// The cookie is renewed after a quarter of the timeout, so it must stay valid
 	// for a quarter longer. Otherwise a session could end before the timeout.
 	age := now.Sub(o.Issued)
 	tooOld := age > cfg.Timeout+cfg.Timeout/4
-	if ok && cfg.Keyring.NamesOtherSite(&o) { // which also judges its age, because clocks can differ
+	if ok && cfg.Keyring.NamesOtherSite(o) { // which also judges its age, because clocks can differ
 		a.otherSite, a.otherEnded, a.byHash, a.hash = o.Site, tooOld, true, session.StableHash(value)
 		return
 	}
@@ -224,40 +223,58 @@ func (a *affinity) readJetwayCookie() {
 	if cfg.Cookie.MaxAge > 0 {
 		lives = min(lives, cfg.Cookie.MaxAge) // otherwise browsers would delete the cookie too early
 	}
-	a.mustSetCookie = o.OldKey || age > lives/4 || count > 1
+	a.mustSetCookie = o.OldKey || age > lives/4 || isUntidy
 }
 
-// findJetwayCookie returns the value of the Jetway cookie for this cluster and
-// tenant, and how many there are. It marks all Jetway cookies, so that none is
-// sent to the member.
+// chooseJetwayCookie returns the value of the cookie that counts; nil: there is none. If it is valid, it sets a.cookie.
+// That of a former cluster counts if it is the newest, and its member has come here. isUntidy says that it is such a
+// one, or one of several with the same name.
+func (a *affinity) chooseJetwayCookie() (value []byte, ok, isUntidy bool) {
+	ring, view := a.config.Keyring, a.request.decision.View
+	value, count, others := a.findJetwayCookie(ring, a.cookieNameSuffix)
+	a.cookie, ok = ring.OpenCookie(a.scratch(), a.tenantID, value)
+	if a.otherCookies, isUntidy = others, count > 1; others == 0 || view == nil {
+		return value, ok, isUntidy
+	}
+	for _, ring := range view.FormerKeyrings() {
+		former, _, _ := a.findJetwayCookie(ring, ring.CookieNameSuffix(a.scratch(), a.tenantID))
+		o, isValid := ring.OpenCookie(a.scratch(), a.tenantID, former)
+		isOfUse := isValid && (view.SessionEndpoint(o.Member, a.now()) != nil || ring.NamesOtherSite(&o) && !a.isMoving())
+		ownIsLost := view.SessionEndpoint(a.cookie.Member, a.now()) == nil // cookies of the same second have no order
+		if isOfUse && (o.Issued.After(a.cookie.Issued) || o.Issued.Equal(a.cookie.Issued) && ownIsLost) {
+			value, a.cookie, ok, isUntidy = former, o, true, true
+		}
+	}
+	return value, ok, isUntidy
+}
+
+// isMoving reports whether the session can be in another domain, whose cookie then must not count for this one.
+func (a *affinity) isMoving() bool {
+	d := &a.request.decision
+	return d.IsMoving() || d.SplitByChance() != nil
+}
+
+// findJetwayCookie returns the value of the Jetway cookie with this end of its name, how many there are, and how many
+// with other names. It marks all Jetway cookies, so that none is sent to the member.
 //
 // After a change of the cookie's domain, a browser keeps the old cookie beside the
 // new one. So of several, the newest counts, and readJetwayCookie renews it.
-func (a *affinity) findJetwayCookie() (value []byte, count int) {
-	r := a.request
-	a.otherCookies = 0
-	for name, v := range r.head.Cookies() {
+func (a *affinity) findJetwayCookie(ring *session.ClusterKeyring, suffix cookieSuffix) (value []byte, count, others int) {
+	issuedAt := func(value []byte) time.Time { // zero: it is not valid
+		o, _ := ring.OpenCookie(a.scratch(), a.tenantID, value)
+		return o.Issued
+	}
+	for name, v := range a.request.head.Cookies() {
 		if !a.config.IsJetwayCookie(name) {
 			continue
 		}
-		a.stripCookies = true
-		if string(name[len(name)-session.CookieNameSuffixSize:]) == string(a.cookieNameSuffix[:]) {
-			if count++; count == 1 || count <= cookieLookupsMax && !a.issuedAt(v).Before(a.issuedAt(value)) {
-				value = v
-			}
-		} else {
-			a.otherCookies++
+		if a.stripCookies = true; !bytes.HasSuffix(name, suffix[:]) {
+			others++
+		} else if count++; count == 1 || count <= cookieLookupsMax && !issuedAt(v).Before(issuedAt(value)) {
+			value = v
 		}
 	}
-	return value, count
-}
-
-// issuedAt returns when a Jetway cookie was set; zero: it is not valid.
-func (a *affinity) issuedAt(value []byte) time.Time {
-	if o, ok := a.config.Keyring.OpenCookie(a.scratch(), a.tenantID, value); ok {
-		return o.Issued
-	}
-	return time.Time{}
+	return value, count, others
 }
 
 // removeSessionData removes Jetway's cookies and routes from the headers for the

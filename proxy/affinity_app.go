@@ -82,6 +82,13 @@ func (a *affinity) tryLearnedCookie(_ bool, _, value []byte) (more bool) {
 			store.Delete(old, r.startedAt)
 		}
 	}
+	if view := r.decision.View; view.FormerKeyrings() != nil && (!ok || view.SessionEndpoint(member, a.now()) == nil) {
+		if e := a.findFormerSession(value); e != nil {
+			if member, ok = e.Upstream.SessionMemberID(), true; !r.dryRun {
+				a.learn(key, e)
+			}
+		}
+	}
 	if !a.hasSessionCookie {
 		a.hasSessionCookie, a.hash = true, session.StableHash(value)
 	}
@@ -101,6 +108,18 @@ func (a *affinity) tryLearnedCookie(_ bool, _, value []byte) (more bool) {
 		store.GetAndExtend(key, r.startedAt, a.config.Timeout)
 	}
 	return bound == nil
+}
+
+// findFormerSession returns the member of a session that was learned in a former cluster; nil: it has not come here.
+func (a *affinity) findFormerSession(value []byte) *balancer.Endpoint {
+	r := a.request
+	for _, ring := range r.decision.View.FormerKeyrings() {
+		member, ok := r.server.router.Sessions().Get(ring.SessionKey(a.scratch(), a.tenantID, value), r.startedAt)
+		if e := r.decision.View.SessionEndpoint(member, a.now()); ok && e != nil {
+			return e
+		}
+	}
+	return nil
 }
 
 func (a *affinity) newSession(key session.SessionKey, member uint64) session.Session {

@@ -370,7 +370,7 @@ func TestCacheStale(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sticky := balancer.Affinity{Mode: balancer.AffinityCookie, Timeout: time.Hour, SetCookieEvenForOneMember: true, Keyring: ring.ForCluster("d/worker")}
+	sticky := balancer.Affinity{Mode: balancer.AffinityCookie, Timeout: time.Hour, Keyring: ring.ForCluster("d/worker")}
 	sticky.Cookie.Name, sticky.Cookie.Path = "JETWAY", "/"
 	p := startFiltered(t, balancer.ClusterConfig{Affinity: sticky}, o.serve, cacheAll())
 	const old = "\nAge: 700\nETag: \"v\""

@@ -54,17 +54,13 @@ func (s *Server) FindSession(q ExplainRequest) (*FoundSession, error) {
 		r.decision.View = new(balancer.ListenerView) // no member can serve the request
 	}
 	r.affinity.findSession(true)
-	if a := &r.affinity; a.config == nil || cfg.Mode == balancer.AffinityCookie && !a.mustSetCookie && a.sessionEndpoint == nil {
-		return v, nil // the request needs no cookie, because there is only one member to choose from
-	}
 	a := &r.affinity
 	v.Result, v.Cookies = a.result, cfg.Cookies
 	endpoint, is := a.sessionEndpoint, func(*balancer.Upstream) bool { return false }
 	switch cfg.Mode {
 	case balancer.AffinityCookie:
 		v.Cookies = []string{cfg.Cookie.Name + "-" + string(a.cookieNameSuffix[:])}
-		value, _ := a.findJetwayCookie()
-		if o, ok := cfg.Keyring.OpenCookie(a.scratch(), a.tenantID, value); ok && (v.Result == balancer.SessionKept || v.Result == balancer.SessionBroken) {
+		if o := a.cookie; v.Result == balancer.SessionKept || v.Result == balancer.SessionBroken {
 			is = func(u *balancer.Upstream) bool { return u.SessionMemberID() == o.Member }
 			v.Timeout, v.Issued = cfg.Timeout, o.Issued
 			v.Left = max(cfg.Timeout+cfg.Timeout/4-r.startedAt.Sub(o.Issued), 0)

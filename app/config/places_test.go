@@ -156,17 +156,3 @@ func TestPlacesInFiles(t *testing.T) {
 	f("", "{tenants: [acme]}, third: {tenants: [acme]}", "t.csv", "", `tenant "acme" is in the domains "private" and "third"`)
 	f(", domain_column: plan", none, "t.csv", "", "already has a meaning")
 }
-
-func TestSessionsBeforeARelease(t *testing.T) {
-	const subDomains = "sub_domains: {worker: {members: [10.0.0.1:80]}, mgt: {members: [10.0.0.2:80], hosts: []}}"
-	c, err := Parse("lb", []byte(`services: {app: {hosts: [app.test], rules: [{path_prefix: /admin, sub_domain: mgt}],
-  domains: {old: {tenant_range: "*", `+subDomains+`}, next: {tenant_range: none, `+subDomains+`}}}}`), nil)
-	if err != nil || len(c.Clusters) != 4 {
-		t.Fatal(err)
-	}
-	for _, cl := range c.Clusters {
-		if !cl.Affinity.SetCookieEvenForOneMember {
-			t.Errorf("%s sets no cookie, so a release would end its sessions", cl.Key)
-		}
-	}
-}

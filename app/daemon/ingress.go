@@ -40,9 +40,6 @@ func (lb *loadBalancer) addCookieKeys(clusters []balancer.ClusterConfig) error {
 	if _, err := lb.sessions.prepare(lb.reloader.current.Load(), &balancer.Config{Clusters: clusters}); err != nil {
 		return err
 	}
-	for i := range clusters {
-		clusters[i].Affinity.SetCookieEvenForOneMember = true
-	}
 	if lb.ownsState.Load() {
 		lb.sessions.saveKey()
 	}

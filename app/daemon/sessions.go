@@ -81,7 +81,6 @@ func (s *sessionStorage) prepare(cfg *config.Config, routing *balancer.Config) (
 	for i := range routing.Clusters {
 		c := &routing.Clusters[i]
 		a := &c.Affinity
-		a.SetCookieEvenForOneMember = a.SetCookieEvenForOneMember || cfg.Gossip != nil || c.Elastic || cfg.Proxy.SiteLink != nil
 		if a.Mode != balancer.AffinityCookie && a.Mode != balancer.AffinityLearn {
 			continue
 		}

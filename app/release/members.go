@@ -84,7 +84,32 @@ func without(list, others []string) (rest []string) {
 
 // replacementsLocked returns known after the configuration in use, with the sub-domains that it adds.
 func (k *Keeper) replacementsLocked(r *Record, domain string, known []replacement) []replacement {
-	table, all := k.Router.Table(), slices.Clone(known)
+	all := k.addReplacements(slices.Clone(known), r, domain)
+	for i, p := range all {
+		all[i] = p.after(k.Members)
+	}
+	return all
+}
+
+// formerAfterFinish returns Release.Former for a release that has its results. It drops the domains that are gone.
+func (k *Keeper) formerAfterFinish(r *Record) map[string]string {
+	former := map[string]string{}
+	for _, c := range k.Router.Table().Clusters() {
+		if name := c.Config.Key.String(); r.Former[name] != "" {
+			former[name] = r.Former[name]
+		}
+	}
+	for domain := range r.Replaced {
+		for _, p := range k.addReplacements(nil, r, domain) {
+			former[p.Replaced] = p.Serving
+		}
+	}
+	return former
+}
+
+// addReplacements adds the sub-domains of a replaced domain that all lacks, without their members.
+func (k *Keeper) addReplacements(all []replacement, r *Record, domain string) []replacement {
+	table := k.Router.Table()
 	add := func(replaced, serving *balancer.Cluster) {
 		p := replacement{Replaced: replaced.Config.Key.String(), Serving: serving.Config.Key.String()}
 		if !slices.ContainsFunc(all, func(o replacement) bool { return o.Replaced == p.Replaced && o.Serving == p.Serving }) {
@@ -104,9 +129,6 @@ func (k *Keeper) replacementsLocked(r *Record, domain string, known []replacemen
 				}
 			}
 		}
-	}
-	for i, p := range all {
-		all[i] = p.after(k.Members)
 	}
 	return all
 }

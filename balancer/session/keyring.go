@@ -150,6 +150,13 @@ func (r *Keyring) ForCluster(name string) *ClusterKeyring {
 	return s
 }
 
+// ForOtherCluster returns the keyring that another cluster would have with the same keys, path and site.
+func (s *ClusterKeyring) ForOtherCluster(name string) *ClusterKeyring {
+	other := s.keyring.ForCluster(name)
+	other.pathHash, other.site = s.pathHash, s.site
+	return other
+}
+
 // ForPath returns the keyring for cookies with a path other than "/". The path
 // changes the names of the cookies. Otherwise, after a change of the path, the
 // browser would send the old and the new cookie with the same name.
