@@ -110,7 +110,9 @@ func slower(a, b admission.ExceededLimit) admission.ExceededLimit {
 // tenantLimits returns the limits of the tenant, from its cluster, its plan, its settings and the rule.
 func (t *Table) tenantLimits(d *RoutingDecision) tenant.Limits {
 	limits := t.tenants.Terms(&d.Tenant).Replace(d.Home().Config.TenantLimits)
-	limits.Body = d.rule.bodyLimit(limits.Body)
+	if limits.Body = d.rule.bodyLimit(limits.Body); d.WasHeld {
+		limits.Rate = 0
+	}
 	return limits
 }
 

@@ -21,7 +21,9 @@ type Affinity struct {
 	// how long a session lasts without requests; modes cookie and learn
 	Timeout time.Duration `key:"timeout" min:"1s" missing:"the session_timeout"`
 	// how long a draining member keeps its sessions, from when each load balancer hears of the drain; then they move to another member; 0s: until they end or the member
-	// leaves. It begins anew if the member returns to the list. Open WebSockets and streams stay, also after `eject`. Requests that wait for the member are not in IN FLIGHT, and stay with their domain after a reload.
+	// leaves. It begins anew if the member returns to the list. At its end, Jetway
+	// [closes](orders.md#running-requests) the WebSockets and streams of the member, which `eject` does not.
+	// Requests that wait for the member are not in IN FLIGHT, and stay with their domain after a reload.
 	// One of these with a body over 64 KiB still runs if its client has left
 	DrainTimeout time.Duration `key:"drain"`
 	// keys for cookies, one per line, see `jetway keygen cookie`: the current key, then at most one previous key; use

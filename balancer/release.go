@@ -136,7 +136,7 @@ func activeReleases(list ...Release) (all []*activeRelease) {
 
 // setReleases gives each service of a new Table its release.
 func (t *Table) setReleases(all []*activeRelease) {
-	t.releases = map[string]*activeRelease{}
+	t.releases, t.allReleases = map[string]*activeRelease{}, all
 	for _, a := range all {
 		for _, service := range t.ServicesOfRelease(a.whole) {
 			if other := t.releases[service]; other == nil || t.Outranks(service, a.whole, other.whole) {

@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"jetway/balancer/session"
+	"jetway/internal/loop"
 	"jetway/tenant/admission"
 	"jetway/tenant/orders"
 )
@@ -62,8 +63,9 @@ type Options struct {
 type Router struct {
 	Blocks Blocks
 
-	table atomic.Pointer[Table]
-	opts  Options
+	table   atomic.Pointer[Table]
+	opts    Options
+	changed chan struct{} // see Changed
 	// admission counts the requests of tenants, for all tables.
 	admission *admission.Admission
 	sessions  *session.Store
@@ -106,7 +108,7 @@ func NewRouter(cfg Config, opts Options) (*Router, error) {
 	}
 	r := &Router{formerListeners: map[Listener]int64{}, opts: opts, admission: admission.New(), upstreams: map[upstreamKey]*Upstream{},
 		added: map[string]*AddedCluster{}, states: map[ClusterID]*ClusterState{}, domainsSince: map[string]int64{}, overrides: map[memberKey]override{}, ejected: map[string]int64{}, sessions: opts.Sessions}
-	r.startedAt = r.now()
+	r.startedAt, r.changed = r.now(), make(chan struct{}, 1)
 	if r.sessions == nil {
 		var err error
 		if r.sessions, err = session.New(session.Options{}); err != nil {
@@ -302,6 +304,7 @@ func (r *Router) useLocked(t *Table, earlier iter.Seq[*Upstream]) {
 	for _, u := range gone {
 		u.closeLocked(r.now())
 	}
+	loop.Signal(r.changed)
 	if r.opts.OnNewTable != nil {
 		r.opts.OnNewTable()
 	}
@@ -347,7 +350,7 @@ func (r *Router) updateUpstreamLocked(m *Member) *Upstream {
 	u := r.upstreams[key]
 	w := r.overrideOfLocked(m)
 	if u == nil {
-		u = &Upstream{loadState: &loadState{}, key: key, name: key.domain + "/" + key.id, onStateChange: r.opts.OnStateChange, checkNow: r.opts.CheckNow, outages: &r.outages,
+		u = &Upstream{loadState: &loadState{}, key: key, name: key.domain + "/" + key.id, onStateChange: r.onStateChange, checkNow: r.opts.CheckNow, outages: &r.outages,
 			hash: hashString(hashString(0, m.Domain), m.ID)}
 		u.sessionMemberID, u.formerMemberID = session.MemberID(m.Domain, m.ID), r.formerMemberIDLocked(m, key)
 		u.cookieRoute = cookieRouteOf(u.sessionMemberID)

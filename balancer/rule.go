@@ -79,7 +79,10 @@ func (t *Table) tenantLimitsOfRule(d *RoutingDecision) (limits tenant.Limits, na
 	if r == nil || r.TenantInFlight == 0 && r.TenantRate == 0 || !t.tenants.HasLimits(&d.Tenant) {
 		return limits, ""
 	}
-	return tenant.Limits{InFlight: r.TenantInFlight, Rate: r.TenantRate, Burst: r.TenantBurst}, d.allowance() + " " + r.ID
+	if limits.InFlight = r.TenantInFlight; !d.WasHeld {
+		limits.Rate, limits.Burst = r.TenantRate, r.TenantBurst
+	}
+	return limits, d.allowance() + " " + r.ID
 }
 
 // subDomainFor returns another sub-domain of the cluster's domain; nil: the client may not use it.

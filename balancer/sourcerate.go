@@ -138,7 +138,7 @@ func (s *sourceRates) admitAt(client uint64, rate SourceRate, now int64, count b
 // checkSource checks the limits for the client's address: that of the rule, then that of the cluster. It never counts the
 // request for the SourceRate of the rule.
 func (d *RoutingDecision) checkSource(now int64, count bool) (admission.ExceededLimit, bool) {
-	if r := d.rule; r != nil && r.Added != nil && r.Added.Limit != nil {
+	if r := d.rule; r != nil && r.Added != nil && r.Added.Limit != nil && !d.WasHeld {
 		if left, ok := r.Added.Limit.admit(d.client, now, count); !ok {
 			return left, false
 		}
@@ -151,7 +151,7 @@ func (d *RoutingDecision) checkSource(now int64, count bool) (admission.Exceeded
 
 func (d *RoutingDecision) checkSourceOfCluster(now int64, count bool) (admission.ExceededLimit, bool) {
 	c := d.Cluster
-	if c.Config.SourceRate <= 0 {
+	if c.Config.SourceRate <= 0 || d.WasHeld {
 		return admission.ExceededLimit{}, true
 	}
 	s := sourceRatesIn(&c.State.sources)
@@ -160,7 +160,7 @@ func (d *RoutingDecision) checkSourceOfCluster(now int64, count bool) (admission
 
 func (d *RoutingDecision) checkSourceOfRule(now int64, count bool) (admission.ExceededLimit, bool) {
 	r := d.rule
-	if r == nil || r.SourceRate <= 0 {
+	if r == nil || r.SourceRate <= 0 || d.WasHeld {
 		return admission.ExceededLimit{}, true
 	}
 	s := d.Cluster.State.ruleSources.of(SourceRate{PerSecond: r.SourceRate})

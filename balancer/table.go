@@ -16,33 +16,34 @@ import (
 
 // Table is the immutable routing table that every request reads.
 type Table struct {
-	generation uint64
-	origin     *Origin
-	zone       string // of this load balancer; empty: not known
-	failOver   bool
-	adminHost  string
-	addresses  map[string]string // see Config.Addresses
-	tenants    *tenant.Resolver
-	filters    Filters
-	admission  *admission.Admission
-	hosts      map[string]*Host   // by pattern, without "*" at its beginning
-	folders    map[string][]*Host // the patterns with a path, by the part before it; the longest path first
-	clusters   []*Cluster         // sorted by service, then key
-	guests     []*Cluster         // those among them that share the members of another one
-	byKey      map[ClusterID]*Cluster
-	added      addedHosts
-	unused     []Member
-	upstreams  []*Upstream // sorted by domain, then ID
-	checks     []*Check
-	places     placeIndex
-	orders     *orders.Book
-	moves      *moveSet
-	releases   map[string]*activeRelease // by service
-	sites      []*Cluster                // the other sites
-	cookies    []*Affinity               // one for each name of a session cookie of Jetway
-	routed     []string                  // the names of the application's cookies that get a route
-	caches     bool                      // some service does
-	ownSite    *Upstream                 // shows whether this site drains; nil: there are no sites
+	generation  uint64
+	origin      *Origin
+	zone        string // of this load balancer; empty: not known
+	failOver    bool
+	adminHost   string
+	addresses   map[string]string // see Config.Addresses
+	tenants     *tenant.Resolver
+	filters     Filters
+	admission   *admission.Admission
+	hosts       map[string]*Host   // by pattern, without "*" at its beginning
+	folders     map[string][]*Host // the patterns with a path, by the part before it; the longest path first
+	clusters    []*Cluster         // sorted by service, then key
+	guests      []*Cluster         // those among them that share the members of another one
+	byKey       map[ClusterID]*Cluster
+	added       addedHosts
+	unused      []Member
+	upstreams   []*Upstream // sorted by domain, then ID
+	checks      []*Check
+	places      placeIndex
+	orders      *orders.Book
+	moves       *moveSet
+	releases    map[string]*activeRelease // by service
+	allReleases []*activeRelease          // also those that concern no service
+	sites       []*Cluster                // the other sites
+	cookies     []*Affinity               // one for each name of a session cookie of Jetway
+	routed      []string                  // the names of the application's cookies that get a route
+	caches      bool                      // some service does
+	ownSite     *Upstream                 // shows whether this site drains; nil: there are no sites
 
 	cookieRoutes  func() map[string][]ClusterID // see indexCookieRoutes; few tables need it
 	idsLikeRoutes map[string]bool               // see IsOwnRoute
@@ -132,6 +133,7 @@ type RoutingDecision struct {
 	Place    Place         // without a move
 	Sites    []string      // that may serve the tenant; nil: all
 	Orders   orders.Orders // for the tenant; empty: none
+	WasHeld  bool          // by a pause, so no rate counts for it
 	// Set by Admit.
 	ExceededLimit admission.ExceededLimit // of a refused request
 	BodyLimit     int64                   // 0: no limit

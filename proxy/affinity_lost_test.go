@@ -207,22 +207,17 @@ func TestCookieModeAlone(t *testing.T) {
 	s.without("m1", "m2")
 	for _, r := range []reply{s.get("/", cookie+"; a=b"), s.get("/", "JETWAY-zzzz=1; a=b"), s.get("/", "a=b")} {
 		s.want("cookies seen", r.cookie, "a=b")
-		s.want("set", r.set, "")
 	}
 }
 
-// TestCookieOfFoundMember: its source can find a second one at any time, and then the users must stay.
-func TestCookieOfFoundMember(t *testing.T) {
-	for _, source := range []string{balancer.SourceKubernetes, balancer.SourceDNS, balancer.SourceAWS, balancer.SourceExec, balancer.SourceStatic} {
-		s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie})
-		s.list[0].Source = source
-		s.without("m1", "m2")
-		cookie := s.get("/", "").set
-		s.want("cookie of "+source, cookie != "", source != balancer.SourceStatic)
-		s.without()
-		for i := 0; i < 6 && cookie != ""; i++ {
-			s.want("member", s.get("/", cookie).member, "m0")
-		}
+// TestCookieOfOnlyMember: a second one can come at any time, and then the users must stay.
+func TestCookieOfOnlyMember(t *testing.T) {
+	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie})
+	s.without("m1", "m2")
+	cookie := s.get("/", "").set
+	s.without()
+	for range 6 {
+		s.want("member", s.get("/", cookie).member, "m0")
 	}
 }
 

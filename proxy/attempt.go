@@ -203,7 +203,7 @@ func (a *attempt) connect(p *endpointPool, forceNew bool) fault {
 	a.isPast = a.outlivesTenant() // here, because no wait follows
 	switch {
 	case errors.Is(err, errOverloaded) && a.request.flight.isCut():
-		return tenantPaused
+		return a.request.flight.cutFor()
 	case errors.Is(err, errOverloaded), tcp.IsLocalShortage(err):
 		return overloaded
 	case err != nil:
@@ -254,7 +254,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		}
 	}()
 	if !r.flight.use(mc) {
-		return tenantPaused, false
+		return r.flight.cutFor(), false
 	}
 	n, err, responseErr := a.send(from)
 	sent = n > 0 || err == nil || mc.pool.tls != nil && !mc.isStream // TLS reports 0 bytes if it could not send a whole record
@@ -330,8 +330,10 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		a.reportComplete()
 	}
 	if f == noFault && a.upload.goesOn {
-		if f = tenantPaused; r.flight.use(mc) { // with the end of its response, a stream becomes a write that a pause waits for
+		if r.flight.use(mc) { // with the end of its response, a stream becomes a write that a pause waits for
 			f = a.upload.finish(a.response, !a.head.KeepAlive() && (a.response.closesConn || r.conn.carrier != nil))
+		} else {
+			f = r.flight.cutFor()
 		}
 	}
 	a.stopHelpers()
@@ -476,6 +478,7 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 		if err := a.readBriefly(limit, now, *by); !tcp.TimedOut(err) { // most bodies are complete by then
 			return err
 		}
+		a.notePermit(nil)
 		if over, err := a.upload.read(limit, a.sendContinue); !over {
 			c.readClock()
 			return err
@@ -494,6 +497,7 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 			c.readClock()
 		}
 		a.slow = false
+		a.notePermit(nil)
 		r.watchClient(func() { // both wake the reader
 			if a.upload.confirmed.Load() {
 				mc.Close() // the kernel still sends the end of the body

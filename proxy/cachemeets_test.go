@@ -581,7 +581,7 @@ func TestCachedErrorWithoutPageVaries(t *testing.T) {
 func TestPrivateForCachesInFront(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{app: lasting(), services: `app: {hosts: [app.test], cache: true, response_headers: {Cache-Control: "max-age=5, Private"}, domains: {web: {}}},
-		cdn: {hosts: [cdn.test], response_headers: {Cache-Control: no-store}, domains: {cdn: {}}}`})
+		cdn: {hosts: [cdn.test], affinity: {mode: none}, response_headers: {Cache-Control: no-store}, domains: {cdn: {}}}`})
 	for range 2 {
 		s.want("GET /?X-Accel-Expires=60&Cdn-Cache-Control=max-age=60", "!X-Accel-Expires: ", "!Cdn-Cache-Control: ", "Private")
 		s.want("GET /?X-Accel-Expires=0", "!; hit")

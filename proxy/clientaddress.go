@@ -48,7 +48,7 @@ func (x *exchange) checkClient() fault {
 	return noFault
 }
 
-// isAboutClient reports whether f is a result of checkBlock or checkClient.
+// isAboutClient reports whether f is a result of checkBlock, checkClient or hasAccess.
 func (f fault) isAboutClient() bool {
-	return f == clientBlocked || f == addressNotAllowed || f == unreadableSettings
+	return f == clientBlocked || f == addressNotAllowed || f == unreadableSettings || f == accessEnded
 }

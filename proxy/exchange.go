@@ -328,8 +328,11 @@ func (x *exchange) abort(f fault) {
 		w.status = f.status()
 	}
 	if f != clientGone && closed == noFault {
+		isCut := x.request.flight.isCut()
 		x.endCount()
-		x.request.endGRPCResponse(w, f)
+		if x.request.endGRPCResponse(w, f); isCut && w.started {
+			x.request.endEvents(w)
+		}
 	}
 	reset := w.started && x.request.head.HTTP10 // HTTP/1.1 clients notice a partial response by its length or chunks
 	if reset || f == clientGone || f == internalError {

@@ -82,25 +82,6 @@ func TestExplainOrdersNoCertificate(t *testing.T) {
 	}
 }
 
-// TestFindSessionWithoutChoice: with only one member, there is no cookie.
-func TestFindSessionWithoutChoice(t *testing.T) {
-	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie})
-	f := func(members []balancer.Member, cookies int) {
-		t.Helper()
-		s.router.SetMembers(members)
-		v, err := s.FindSession(ExplainRequest{Method: "GET", Target: "/", Headers: [][2]string{{"Host", "a.test"}, {"Cookie", "a=b"}},
-			Client: netip.MustParseAddr("127.0.0.1")})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(v.Cookies) != cookies || v.Result != balancer.SessionNone {
-			t.Errorf("%d members: cookies %q, verdict %s; want %d cookies and none", len(members), v.Cookies, v.Result, cookies)
-		}
-	}
-	f(s.list, 1)
-	f(s.list[:1], 0)
-}
-
 // TestExplainHTTPSBehindProxy: if a proxy in front ends TLS, the URLs of all users begin with https, but no listener has TLS.
 func TestExplainHTTPSBehindProxy(t *testing.T) {
 	plain := ListenerConfig{Name: "plain", Address: "127.0.0.1:0", PublicPort: 8280, RedirectPort: 443}

@@ -11,12 +11,13 @@ import (
 	"jetway/tenant/orders"
 )
 
-// This file knows which requests of a tenant are in flight, so that a pause can wait for them.
+// This file knows which requests of a tenant are in flight, so that a pause can wait for them. It also
+// cuts them off, for a pause and for permit.go.
 //
 // A request enters before it reads the orders, and a pause is in effect before it counts. So either the request
 // sees the pause, or the pause sees the request.
 
-// flights has the requests with a tenant, from routing until no member works for them.
+// flights has the requests with a tenant, from routing until no member works for them, and others that have a permit.
 type flights struct {
 	shards [64]flightShard
 
@@ -51,8 +52,9 @@ type flight struct {
 	tenant     []byte    // its name when the request was routed
 	id         tenant.ID // 0: the directory did not have it
 	routedTo
-	writes bool // it could change something
-	isCall bool // gRPC, whose calls can be streams
+	writes bool    // it could change something
+	isCall bool    // gRPC, whose calls can be streams
+	permit *permit // nil: none; the lock of shard guards it
 
 	state   atomic.Int32
 	mc      atomic.Pointer[memberConn] // nil: it uses none now
@@ -64,7 +66,7 @@ type flight struct {
 const (
 	flightFree    = iota
 	flightAwaited // a member may have a write and has not responded, so cutting it off would not end its work
-	flightCut
+	flightCut     // plus the fault for which it is cut off
 )
 
 // settleTime is how long a member gets for the last messages of a stream that a pause has cut off.
@@ -86,7 +88,7 @@ func (f *flight) leave() {
 		return
 	}
 	s.mu.Lock()
-	if f.next != nil {
+	if f.dropPermitLocked(); f.next != nil {
 		f.next.prev = f.prev
 	}
 	if f.prev != nil {
@@ -101,8 +103,12 @@ func (f *flight) leave() {
 	}
 }
 
-// watchWait calls cancel if the client leaves, or a pause cuts the request off, before endWatch. It can do so twice.
+// watchWait calls cancel if the client leaves, or the request is cut off, before endWatch. It can do so twice.
 func (r *request) watchWait(cancel func()) {
+	if r.permitStage == noPermit {
+		r.enterLate()
+		r.usePermit(r.newPermit(), permitToWait)
+	}
 	if r.flight.endWait.Store(new(cancel)); r.flight.isCut() {
 		cancel()
 	}
@@ -114,7 +120,10 @@ func (r *request) endWatch() {
 	r.flight.endWait.Store(nil)
 }
 
-func (f *flight) isCut() bool { return f.state.Load() == flightCut }
+func (f *flight) isCut() bool { return f.state.Load() >= flightCut }
+
+// cutFor returns why the request is cut off; noFault: it is not.
+func (f *flight) cutFor() fault { return fault(max(f.state.Load()-flightCut, 0)) }
 
 // use notes the connection on which the request is about to be sent. It returns false if it must not be sent.
 func (f *flight) use(mc *memberConn) bool {
@@ -163,6 +172,9 @@ func (f *flight) release() bool {
 
 // abandon notes that a member may work on a request for some more time.
 func (fs *flights) abandon(f *flight, d time.Duration) {
+	if len(f.tenant) == 0 { // no pause can wait for it
+		return
+	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	now := time.Now()
@@ -175,6 +187,31 @@ func (fs *flights) abandon(f *flight, d time.Duration) {
 	}
 	if key := (flightKey{string(f.tenant), f.id, f.routedTo}); now.Add(d).After(fs.abandoned[key]) {
 		fs.abandoned[key] = now.Add(d)
+	}
+}
+
+// cutLocked ends a request if it still has the state from. The caller holds the lock of its shard. abandoned is how
+// long a member may go on with a write.
+func (fs *flights) cutLocked(f *flight, from int32, why fault, abandoned time.Duration) {
+	if from >= flightCut || !f.state.CompareAndSwap(from, flightCut+int32(why)) {
+		return
+	}
+	mc := f.mc.Load()
+	if mc == nil {
+		if endWait := f.endWait.Load(); endWait != nil {
+			(*endWait)()
+		}
+		return
+	}
+	if u := f.upload.Load(); u != nil && !u.isOpen() || from == flightAwaited {
+		fs.abandon(f, abandoned)
+	} else if f.writes {
+		fs.abandon(f, min(settleTime, abandoned))
+	}
+	if p := f.permit; p != nil && p.tunnel != nil {
+		p.tunnel.end(why)
+	} else {
+		go mc.abandon() // with TLS it can block
 	}
 }
 
@@ -202,17 +239,8 @@ func (s *Server) TenantLoad(name string, id tenant.ID, service string, cut bool)
 			if !counts(string(f.tenant) == name, f.id, f.routedTo) || f.isCut() {
 				continue
 			}
-			if l.InFlight++; cut && f.state.Load() == flightFree && !f.owesBody() && f.state.CompareAndSwap(flightFree, flightCut) {
-				if mc := f.mc.Load(); mc != nil {
-					if u := f.upload.Load(); u != nil && !u.isOpen() {
-						fs.abandon(f, abandoned)
-					} else if f.writes {
-						fs.abandon(f, min(settleTime, abandoned))
-					}
-					go mc.abandon() // with TLS it can block
-				} else if endWait := f.endWait.Load(); endWait != nil {
-					(*endWait)()
-				}
+			if l.InFlight++; cut && !f.owesBody() {
+				fs.cutLocked(f, flightFree, tenantPaused, abandoned)
 			}
 		}
 		shard.mu.Unlock()

@@ -71,6 +71,7 @@ func (a *attempt) forwardResponse() fault {
 		a.upload.confirm(r.head.Chunked && body.Framing == http1.Chunks)
 	}
 	r.flight.responded()
+	w.isEvents = unknownLength && isEventStream(&a.head)
 	w.holdsEnd = a.upload.goesOn && r.conn.carrier != nil
 	expectsRest := a.upload.goesOn && (a.head.KeepAlive() || a.mc.pool.endpoint.NoKeepAlive || a.request.asksMemberToClose()) // else the client may stop, as it would at the member
 	w.closesConn = r.isLast() || !expectsRest && !a.upload.memberHasRequest() || unknownLength && r.head.HTTP10
@@ -124,6 +125,22 @@ func (a *attempt) forwardResponse() fault {
 				return f
 			}
 		}
+	}
+}
+
+// isEventStream reports whether a response has server-sent events.
+func isEventStream(h *http1.Response) bool {
+	const events = "text/event-stream"
+	t, _ := h.Field("content-type", 0)
+	return len(t) >= len(events) && http1.EqualFold(t[:len(events)], events)
+}
+
+// endEvents ends a stream of events that is cut off as its member would, and the client connects again. The response to
+// a POST is usually one long answer, which must not look complete.
+func (r *request) endEvents(w *response) {
+	if w.isEvents && w.chunked && r.head.IsSafe() && !r.filters.HasBody() {
+		w.out = append(w.takeBuffer(), "0\r\n\r\n"...)
+		w.flush()
 	}
 }
 
@@ -202,6 +219,7 @@ func (a *attempt) selectTrailers() http1.Trailers {
 func (a *attempt) awaitMore() fault {
 	r, w := a.request, a.response
 	w.becomeLong()
+	a.notePermitIfSlow(r.conn.recentTime)
 	r.decision.CountPiece()
 	if f := a.flushFilters(false); f != noFault {
 		return f
@@ -270,6 +288,7 @@ func (a *attempt) splice() fault {
 	received, remaining := body.Received, body.Remaining()
 	moved, srcErr, dstErr := r.server.splicer.Splice(&c.stream, &mc.Conn, remaining, func(now time.Time, moved int64) bool {
 		c.recentTime = now
+		a.notePermitIfSlow(now)
 		r.decision.CountPiece()
 		if now.UnixNano()-a.startedAt >= int64(placeTimeMax) {
 			a.linger(now)

@@ -71,7 +71,7 @@ func (r *request) awaitMember() fault {
 	case r.conn.left.Load():
 		return clientGone
 	case result != fair.Started && r.flight.isCut():
-		return tenantPaused
+		return r.flight.cutFor()
 	case result == fair.Started:
 		return noFault
 	case !empty:
@@ -101,7 +101,7 @@ func (r *request) takePlace(tried []*balancer.Upstream, last *balancer.Endpoint)
 		case r.conn.left.Load():
 			return nil, clientGone
 		case result != fair.Started && r.flight.isCut():
-			return nil, tenantPaused
+			return nil, r.flight.cutFor()
 		case result == fair.Started && r.hasLeft(e), // the queue of a cluster that is gone does not end for this
 			result == fair.Started && d.IsStranded(r.conn.recentTime.UnixNano()):
 			d.ReleasePlace(false, time.Now)

@@ -17,6 +17,7 @@ type response struct {
 	started     bool          // the headers of the final response were sent or are in out
 	chunked     bool          // the body is sent in chunks
 	lacksEnd    bool          // it has neither a length nor chunks
+	isEvents    bool          // it has server-sent events
 	closesConn  bool          // the client connection closes after it
 	holdsEnd    bool          // write leaves the last byte for flush, see upload.finish
 	memory      int64         // that it needs while the client does not read, if it is long

@@ -284,7 +284,10 @@ func (s *Server) InFlight() int64 { return s.stats.inFlight.Load() }
 func (s *Server) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	defer s.loops.Close()
-	defer s.startAccessLog()() // ends after the last request
+	defer s.startAccessLog()()                                      // ends after the last request
+	reviews, endReviews := context.WithCancel(context.Background()) // these too
+	defer endReviews()
+	go s.reviewAfterChanges(reviews)
 	s.mu.Lock()
 	s.startAccepting = func(l *listener) {
 		if err := s.serviceManager.Keep(l.socket.Listener, l.state.Load().Address); err != nil {

@@ -170,7 +170,11 @@ func (x *exchange) admit() fault {
 		_, result, _ := r.table.PeekAdmission(&r.decision, r.routing.Now)
 		return faultIf(result != admission.Admitted && !r.decision.Cluster.Config.LimitsDryRun, tenantLimitReached)
 	}
-	if !r.conn.background && r.table.Admit(&r.decision, r.routing.Now) != admission.Admitted {
+	if r.decision.WasHeld {
+		if f := r.admitHeld(); f != noFault {
+			return f
+		}
+	} else if !r.conn.background && r.table.Admit(&r.decision, r.routing.Now) != admission.Admitted {
 		return tenantLimitReached
 	}
 	x.cluster, x.foreign = r.decision.Cluster, r.isForeign()

@@ -10,6 +10,7 @@ import (
 	"jetway/balancer"
 	"jetway/proxy/filter"
 	"jetway/tenant"
+	"jetway/tenant/admission"
 	"jetway/tenant/orders"
 )
 
@@ -121,6 +122,7 @@ func (x *exchange) findDomain() (f fault) {
 			return f
 		}
 	}
+	r.decision.WasHeld = held.orders != ""
 	r.chooseFilters()
 	return f
 }
@@ -266,6 +268,30 @@ func (r *request) hold(table *balancer.Table, since time.Time) fault {
 	}, stopPoll, by, tenantPaused)
 }
 
+// turnPoll is how often a request that a pause has held looks whether its tenant has room for it.
+const turnPoll = 20 * time.Millisecond
+
+// admitHeld is Table.Admit for a request that a pause has held. These all go on at once, through no fault of their
+// clients. So no rate counts for them, and they take turns within tenant_in_flight for the rest of the time of a hold.
+func (r *request) admitHeld() (f fault) {
+	d, began, isAdmitted := &r.decision, time.Now(), false
+	waits := func() bool {
+		now := time.Now().UnixNano()
+		if _, result, _ := r.table.PeekAdmission(d, now); result == admission.Admitted || d.Cluster.Config.LimitsDryRun {
+			isAdmitted = r.table.Admit(d, now) == admission.Admitted
+		}
+		return !isAdmitted && !r.flight.isCut()
+	}
+	if waits() {
+		f = r.waitWhile(waits, turnPoll, r.waitUntil(r.startedAt, r.table.Tenants().Pause().Time), tenantPaused)
+		r.counted.queueTime += time.Since(began)
+	}
+	if isAdmitted {
+		return noFault
+	}
+	return cmp.Or(f, r.flight.cutFor())
+}
+
 // waitWhile waits until waits returns false. It asks after each change of orders, and at least every poll. At by, it returns late.
 func (r *request) waitWhile(waits func() bool, poll time.Duration, by time.Time, late fault) fault {
 	book, gone := r.table.Orders(), make(chan struct{})
@@ -307,7 +333,7 @@ func (r *request) endFlightAttempt(f fault, open, isLost bool) (_ fault, mayReus
 		r.server.flights.abandon(&r.flight, r.table.Tenants().Pause().Abandoned)
 	}
 	if mayReuse = r.flight.release(); !mayReuse && f != noFault {
-		f = tenantPaused
+		f = r.flight.cutFor()
 	}
 	return f, mayReuse
 }

@@ -92,8 +92,7 @@ func TestClientLeavesItsLastRequest(t *testing.T) {
 
 func TestReleaseKeepsSessionsOfOneMember(t *testing.T) {
 	t.Parallel()
-	s := start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}, new: {tenant_range: none}}}, alone: {hosts: [alone.test], domains: {alone: {}, jet: {tenants: [bolt]}}}`})
-	s.want("GET alone.test/", "!Set-Cookie")
+	s := start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}, new: {tenant_range: none}}}`})
 	before := s.want("GET acme.app.test/", "X-Member: web/")
 	s.release("web", "new", 100)
 	s.want("GET acme.app.test/"+before.cookies(), "X-Member: web/")

@@ -3,6 +3,7 @@ package proxy
 import (
 	"io"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +35,9 @@ func (a *attempt) tunnel() {
 	c.setWaitingForClientSince(time.Time{}) // a tunnel may be silent for long
 	c.whenClosed(func() { mc.Close() })
 	defer c.whenClosed(nil)
-	t := tunnel{idleTimeout: r.config.Timeouts.UpgradeIdle}
+	t := &tunnel{client: c, member: mc, idleTimeout: r.config.Timeouts.UpgradeIdle,
+		isWebSocket: strings.EqualFold(r.head.Upgrade, "websocket")}
+	a.notePermit(t)
 	t.lastDataAt.Store(time.Now().UnixNano())
 	var hasSentAll atomic.Bool
 	run := func(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) {
@@ -44,13 +47,15 @@ func (a *attempt) tunnel() {
 				mc.Close()
 			}
 		}()
-		if end := t.copy(dst, src, in, moved); end == copyFailed || end == copyRefused && (src != &c.stream || !c.awaitDelivery(&hasSentAll)) {
+		d := &direction{dst: dst, src: src, in: in, count: moved}
+		if end := t.copy(d); t.endsFor.Load() != 0 {
+			t.sayFarewell(d)
+		} else if end == copyFailed || end == copyRefused && (src != &c.stream || !c.awaitDelivery(&hasSentAll)) {
 			c.socket.Close()
 			mc.Close()
 		}
 	}
 	up, down, sent := make(chan struct{}), make(chan struct{}), int64(0)
-	isWebSocket := strings.EqualFold(r.head.Upgrade, "websocket")
 	go func() {
 		defer close(up)
 		in := tcp.Buffer{Pool: &c.server.headBuffers} // c.in keeps the headers
@@ -58,7 +63,7 @@ func (a *attempt) tunnel() {
 		in.Replace(c.in.Unread())
 		c.in.Take(c.in.Len())
 		run(&mc.Conn, &c.stream, &in, func(n int) { sent += int64(n); r.countReceived(sent) })
-		if limit := r.config.Timeouts.Header; isWebSocket && limit > 0 && !t.awaitEnd(down, limit) {
+		if limit := r.config.Timeouts.Header; t.isWebSocket && limit > 0 && !t.awaitEnd(down, limit) {
 			c.socket.Close()
 			mc.Close()
 		}
@@ -68,6 +73,9 @@ func (a *attempt) tunnel() {
 	close(down)
 	<-up
 	r.body.Received += sent
+	if r.flight.isCut() {
+		mc.abandon()
+	}
 }
 
 // awaitDelivery drops what the client sends to a member that has closed, until the client has that member's last data. A close
@@ -90,6 +98,21 @@ func (c *clientConn) awaitDelivery(hasSentAll *atomic.Bool) bool {
 	return false
 }
 
+// direction is one of the two of a tunnel.
+type direction struct {
+	dst, src *tcp.Conn
+	in       *tcp.Buffer
+	count    func(bytes int)
+	frames   frames
+}
+
+// fill reads once into the empty buffer.
+func (d *direction) fill() error {
+	d.in.ReleaseUnused()
+	d.in.Reserve(d.in.Size())
+	return d.in.Fill(d.src.Conn)
+}
+
 // copyEnd says how one direction of a tunnel has ended.
 type copyEnd uint8
 
@@ -101,6 +124,11 @@ const (
 
 // tunnel is the state that both directions share.
 type tunnel struct {
+	client      *clientConn
+	member      *memberConn
+	isWebSocket bool
+	ending      sync.Mutex    // see end
+	endsFor     atomic.Uint32 // the fault for which Jetway ends it; 0: it does not
 	idleTimeout time.Duration // 0: no limit
 	lastDataAt  atomic.Int64  // when the last data arrived in either direction, in Unix nanoseconds
 	writeSteps  atomic.Int64  // counts the begin and the end of each write that can block
@@ -122,12 +150,19 @@ func (t *tunnel) awaitEnd(ended <-chan struct{}, limit time.Duration) bool {
 	}
 }
 
-// copy copies data until src ends, then closes dst for writing. It calls moved
-// with the number of bytes of each write.
-func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) copyEnd {
-	passed := func(n int) {
+// passed notes bytes that the receiver of a direction has got.
+func (t *tunnel) passed(d *direction, b []byte) {
+	if d.count(len(b)); t.isWebSocket {
+		d.frames.pass(b)
+	}
+}
+
+// copy copies data until the sender ends, then closes the receiver for writing.
+func (t *tunnel) copy(d *direction) copyEnd {
+	dst, src, in := d.dst, d.src, d.in
+	passed := func(b []byte) {
 		t.lastDataAt.Store(time.Now().UnixNano())
-		moved(n)
+		t.passed(d, b)
 	}
 	for now := time.Now(); ; {
 		if in.Len() > 0 {
@@ -135,7 +170,7 @@ func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) copyE
 			t.writeSteps.Add(1)
 			n, err := dst.Write(in.Unread())
 			t.writeSteps.Add(1)
-			if moved(n); tcp.TimedOut(err) {
+			if t.passed(d, in.Unread()[:n]); tcp.TimedOut(err) {
 				return copyFailed
 			} else if err != nil {
 				return copyRefused
@@ -166,8 +201,11 @@ const lateDataTime = 10 * time.Millisecond
 
 // read reads from src, see FillOrPass. If it times out, but one of the directions had data
 // meanwhile, it continues.
-func (t *tunnel) read(dst, src *tcp.Conn, in *tcp.Buffer, passed func(int)) error {
+func (t *tunnel) read(dst, src *tcp.Conn, in *tcp.Buffer, passed func([]byte)) error {
 	for last := false; ; {
+		if t.endsFor.Load() != 0 { // after the deadline was set, which can have replaced that of end
+			return errTunnelEnds
+		}
 		in.Reserve(in.Size()) // it is empty
 		err := in.FillOrPass(src.Conn, dst.Conn, passed)
 		if !tcp.TimedOut(err) {

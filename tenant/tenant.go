@@ -260,6 +260,12 @@ func (r *Resolver) PathsMatter() bool {
 // PathsMatterFor is PathsMatter for the hosts of one service.
 func (r *Resolver) PathsMatterFor(id *Identifier) bool { return id.readsPath() && r.NamesMatter() }
 
+// IsCached reports whether the directory can change without notice, because Jetway has only a cache of it.
+func (r *Resolver) IsCached() bool {
+	_, is := r.directory.(*Cache)
+	return is
+}
+
 // HasDirectory reports whether there can be known tenants.
 func (r *Resolver) HasDirectory() bool { return r.directory != nil }
 

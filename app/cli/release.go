@@ -51,7 +51,10 @@ start.`,
 	c := commandGroup("release", "Take the tenants of a service to a new version, step by step", start,
 		releaseOrder("advance", "Add tenants to a release", `Adds tenants to a release: those that you name, or else those of its next step.
 No tenant goes back.`, "  jetway release advance shop\n  jetway release advance shop --percent 25", addedTenantsFlags),
-		releaseOrder("abort", "Take a release back", "Takes all tenants back to the old domain at once, also their sessions.\nOpen WebSockets and streams stay until you stop their members.", "  jetway release abort shop", func(*pflag.FlagSet) {}),
+		releaseOrder("abort", "Take a release back",
+			"Takes all tenants back to the old domain at once, also their sessions.\n"+
+				"WebSockets and streams at the new version are closed.",
+			"  jetway release abort shop", func(*pflag.FlagSet) {}),
 		releaseOrder("finish", "Give the new domain all tenants of the old one", `Gives the new domain all tenants of the old one. Afterwards, move its members
 to the old domain in the configuration, and remove the new domain. With gossip,
 first run new members in both domains and stop the old version: the new domain

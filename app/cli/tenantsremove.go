@@ -40,8 +40,7 @@ that a deletion has spared always needs --id. If the directory has changed the I
 run "jetway tenants refresh" first; messages show a text ID as a number.
 A name that Jetway does not know gives only a note.
 While a peer still has the tenant in its file, it refuses the
-requests, but "jetway tenants list" can show it as active. To end its WebSockets,
-pause it before you delete it.
+requests, but "jetway tenants list" can show it as active.
 
 Repeat the command if it is interrupted. It can leave a hidden file that ends in
 .tmp.`,

@@ -168,8 +168,8 @@ func tenantCommands(state, pause, resume, refresh, keep, drop *Op) []Command {
   maintenance   all requests get 503
   suspended     all requests get 403
 
-Browsers get a page with the message. Requests in flight and open WebSockets go
-on. If the directory has a stricter state, that one counts.
+Browsers get a page with the message. A suspension also closes WebSockets and
+streams. If the directory has a stricter state, that one counts.
 
 A load balancer that lacks the tenant, as with a new folder or while the directory
 is down, gives the state to its name. Run "jetway tenants refresh" before a rename,

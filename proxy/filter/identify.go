@@ -333,6 +333,7 @@ func (p *place) checkKey(x *Exchange, key []byte, client uint64) *Reply {
 	case err != nil:
 		return p.refuse(x, "The API key is not valid")
 	}
+	x.login.key = hash
 	x.verified(name, "api_key")
 	return nil
 }

@@ -48,6 +48,8 @@ type login struct {
 	credential []byte
 	user       string
 
+	key tenant.KeyHash // the API key that was checked; zero: none
+
 	lacksTenant bool // it has a good token without a tenant, so it cannot prove one
 
 	tokens  goodTokens
@@ -80,6 +82,9 @@ func (x *Exchange) User() []byte {
 
 // Proof returns how the request has proved its tenant, such as "jwt"; empty: it has not.
 func (x *Exchange) Proof() string { return x.login.proof }
+
+// Key returns the hash of the API key that has proved the tenant; zero: none has.
+func (x *Exchange) Key() tenant.KeyHash { return x.login.key }
 
 // prove names the tenant of a credential. If there are several, the first kind counts.
 func (x *Exchange) prove(name, kind string) {

@@ -125,4 +125,4 @@ func (*Socket) SetNoWait(bool)      {}
 func (*Socket) HoldNextWrite()      {}
 
 // FillOrPass is Fill.
-func (b *Buffer) FillOrPass(src, _ net.Conn, _ func(int)) error { return b.Fill(src) }
+func (b *Buffer) FillOrPass(src, _ net.Conn, _ func([]byte)) error { return b.Fill(src) }

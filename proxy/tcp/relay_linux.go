@@ -5,13 +5,13 @@ import "net"
 // relay is where a loop passes on what it reads for an op.
 type relay struct {
 	to    *Socket
-	moved func(int)
+	moved func([]byte)
 }
 
 // FillOrPass is Fill for a tunnel. If the buffer has no memory and both are Sockets, their loop passes small pieces from src to
 // dst by itself, and calls moved for each. The goroutine sleeps until a piece does not fit, or src ends or times out. Nobody
 // else may write to dst meanwhile, and moved must not block.
-func (b *Buffer) FillOrPass(src, dst net.Conn, moved func(int)) error {
+func (b *Buffer) FillOrPass(src, dst net.Conn, moved func([]byte)) error {
 	s, _ := src.(*Socket)
 	to, _ := dst.(*Socket)
 	if s == nil || to == nil || b.buf != nil {
@@ -42,7 +42,7 @@ func (o *op) endPass() {
 	s, sent := o.socket, o.n
 	o.relay.to.endUse()
 	if o.fd, o.sends, o.errno = s.fd, false, 0; sent > 0 {
-		o.relay.moved(sent)
+		o.relay.moved(o.buf[:sent])
 	}
 	if sent < len(o.buf) {
 		o.n, o.sent = len(o.buf), sent

@@ -73,7 +73,7 @@ func TestSocketIsConn(t *testing.T) {
 // pass copies like a tunnel.
 func (n *network) pass(src, dst *Socket, moved *atomic.Int64) {
 	in := Buffer{Pool: &n.buffers}
-	for in.FillOrPass(src, dst, func(n int) { moved.Add(int64(n)) }) == nil {
+	for in.FillOrPass(src, dst, func(b []byte) { moved.Add(int64(len(b))) }) == nil {
 		sent, _ := dst.Write(in.Unread())
 		moved.Add(int64(sent))
 		in.Release()

@@ -30,6 +30,7 @@ type options struct {
 	directory string // empty: the store
 	top       string // more sections
 	files     []harness.Option
+	member    harness.Script // nil: it responds with its domain and the tenant
 }
 
 // start starts one load balancer, or a pair with relays between them.
@@ -40,6 +41,9 @@ func start(t testing.TB, count int, o options) (all []*balancer) {
 			body := strings.Join(append([]string{domain}, append(harness.Values(r.Fields, "x-tenant-name"), harness.Values(r.Fields, "x-tenant-id")...)...), " ")
 			c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(body), body))
 		})
+		if o.member != nil {
+			m.SetScript(o.member)
+		}
 		members = append(members, fmt.Sprintf("{domain: %s, host: 127.0.0.1, http: %d}", domain, m.Port))
 	}
 	address := func() string { return harness.Loopback(harness.FreePort(t)) }
