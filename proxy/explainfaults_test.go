@@ -83,7 +83,8 @@ func TestExplainPredictsEveryRefusal(t *testing.T) {
 	for why, codes := range map[string]string{
 		"it depends on what a client or member does later": "bad_chunk header_timeout body_timeout client_gone connect_failed connect_timeout member_disconnected " +
 			"invalid_response response_timeout drain_timeout internal_error",
-		"no request gets it": "response_changed",
+		"no request gets it":             "response_changed",
+		"only a running request gets it": "access_ended stream_moved",
 		"a request for explain has HTTP/1.1, its host as server name, and is from no other site": "unsupported_version misdirected site_check site_refused",
 		"it comes from a step of decide, which explain runs itself":                              "redirect_https certificate_challenge admin_api maintenance directory_unavailable invalid_backend no_port wrong_site over_quota invalid_settings",
 		"predictQueue asks the same queue":                                                       "over_share",

@@ -46,7 +46,7 @@ services: {app: {hosts: ["*"], members: [%s], health: {type: none, slow_start: 0
 	order := func(path, body string) {
 		t.Helper()
 		harness.EventuallyNil(t, path, func() error {
-			res, err := j.Operator().Post("http://jetway/api/v1/releases/"+path, "application/json", strings.NewReader(body))
+			res, err := j.Operator().Post("http://jetway/api/v1/services/app/release/"+path, "application/json", strings.NewReader(body))
 			if err != nil {
 				return err
 			}
@@ -83,8 +83,8 @@ services: {app: {hosts: ["*"], members: [%s], health: {type: none, slow_start: 0
 			}
 		}
 	}
-	order("app/start?to=next&percent=100", "")
-	order("app/finish", "")
+	order("start?to=next&percent=100", "")
+	order("finish", "")
 	for user := range users {
 		jar, _ := cookiejar.New(nil)
 		users[user] = &http.Client{Jar: jar, Timeout: harness.ClientTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
@@ -93,7 +93,7 @@ services: {app: {hosts: ["*"], members: [%s], health: {type: none, slow_start: 0
 	reload(conf(next, ""))
 	wantAtHome("after the reload", len(users)/2)
 	reload(conf(next, ", domains: {later: {members: ["+old+"]}}"))
-	order("app/start?to=later&tenants=acme", "")
+	order("start?to=later&tenants=acme", "")
 	j.Stop()
 	j.StartAgain(t)
 	wantAtHome("after the next release and a restart", len(users))

@@ -43,5 +43,5 @@ func TestOrdersCloseWebSocketsAtPeer(t *testing.T) {
 	f("bolt", "tenants", "state", "bolt", "suspended")
 	f("core", "tenants", "remove", "core")
 	f("dash", "tenants", "key", "revoke", "HASH")
-	f("echo", "block", "127.0.0.1", "--for", "1h", "--force")
+	f("echo", "block", "127.0.0.1", "--for", "1h")
 }
