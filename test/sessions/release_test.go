@@ -38,7 +38,9 @@ func playEndOfRelease(t *testing.T, mode string) {
 	old, next := server("old"), server("a")+", "+server("b")+", "+server("c")
 	address, admin := harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))
 	conf := func(members, domains string) string {
-		return fmt.Sprintf(`loadbalancer: {listeners: [{address: %q}], admin: {address: %q}}
+		return fmt.Sprintf(`loadbalancer:
+  listeners: [{address: %q}]
+  admin: {address: %q}
 services: {app: {hosts: ["*"], members: [%s], health: {type: none, slow_start: 0s}, affinity: {mode: %s}%s}}
 `, address, admin, members, mode, domains)
 	}
