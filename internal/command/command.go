@@ -2,6 +2,8 @@
 // starts for operators: members, commands that start members, and commands that
 // list them. Such a program can be taken over, so it must not get what only
 // Jetway needs, such as the password of a database.
+//
+// This package has no state.
 package command
 
 import (
