@@ -38,6 +38,7 @@ type Filters interface {
 type ServiceFilters struct {
 	LoginHeaders []string // that logins set for members, so that no client may send them
 	Replaced     []string // that request_headers sets or removes, so that members can trust them too
+	KeysOfOthers []string // in which members get checked API keys from another service, so no others may reach them
 	Caches       bool     // some responses are stored, so a write must remove them
 	SharesPaths  bool     // some of these are the same for all tenants
 }

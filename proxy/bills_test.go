@@ -33,7 +33,7 @@ func TestLoginOfSubDomainProves(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{identify: `, {jwt: {issuer: "http://127.0.0.1:1", audience: api, claim: org}}`,
 		tenants: "directory: {file: tenants.csv}, plans: {free: {daily_quota: {requests: 2}}}", tenantsFile: "name,id,plan\nacme,1,free\nbolt,2,free\n",
-		services: `app: {hosts: ["*.app.test"], rules: [{path_prefix: /admin, sub_domain: mgt}],
+		services: `app: {hosts: ["*.app.test"], credential: optional, rules: [{path_prefix: /admin, sub_domain: mgt}],
 			domains: {web: {sub_domains: {worker: {}, mgt: {hosts: [], forward_auth: {url: LOGIN, tenant_header: X-Org}}}}}}`})
 	s.countQuotas()
 	s.want("GET acme.app.test/", "status 200")

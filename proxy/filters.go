@@ -172,10 +172,15 @@ func (x *exchange) filterRouted() fault {
 }
 
 // dropLoginHeaders removes the headers in which any login of the service tells members who the client is. The same members can
-// get requests that have no login.
+// get requests that have no login. It does the same for API keys that only another service of these members checks.
 func (x *exchange) dropLoginHeaders() fault {
-	for _, name := range x.request.decision.Cluster.Config.OfService.LoginHeaders {
-		x.request.head.DropAllSpellings(name)
+	r := &x.request
+	trusted := &r.decision.Cluster.Config.OfService
+	for _, name := range trusted.LoginHeaders {
+		r.head.DropAllSpellings(name)
+	}
+	for _, name := range trusted.KeysOfOthers {
+		r.filters.DropUncheckedKeys(&r.head.Header, name)
 	}
 	return noFault
 }

@@ -63,6 +63,9 @@ type ClientCert struct {
 // Proves reports whether the rule checks a credential.
 func (r Rule) Proves() bool { return r.JWT != nil || r.APIKey != nil || r.ClientCert != nil }
 
+// ChecksKeys reports whether the credential of the rule is an API key.
+func (r Rule) ChecksKeys() bool { return r.APIKey != nil }
+
 // ProofRules returns the rules of a service that check a credential.
 func (c *Config) ProofRules(service string) []Rule {
 	return slices.DeleteFunc(slices.Clone(c.RulesOf(service)), func(r Rule) bool { return !r.Proves() })

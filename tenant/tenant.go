@@ -113,9 +113,14 @@ type Config struct {
 	// unknown; none: there is no super tenant; if missing, carbon.super has the limits of a tenant, and `unknown: refuse`
 	// makes it a name like any other
 	Super string `key:"super,optional" is:"super tenant" missing:"carbon.super"`
-	// requests of tenants that are not in the directory: default: to the domain with range `*`; refuse: 403. Use refuse if your application finds the tenant itself, because it can make a valid name of an invalid one.
-	// A request in which `identify` finds no name is not refused, and `jetway check` does not warn of a `host` there that no service has
-	RefuseUnknown bool `key:"unknown" words:"default,refuse"`
+	// requests of tenants that are not in the directory: refuse: 403; default: to the domain with range `*`. With a
+	// file, SQL or HTTP, use refuse if your application finds the tenant itself, because it can make a valid name of an
+	// invalid one. A request in which `identify` finds no name is not refused, and `jetway check` does not warn of a
+	// `host` there that no service has
+	RefuseUnknown bool `key:"unknown" words:"default,refuse" missing:"refuse with the store, otherwise default"`
+	// the plan that the API, `jetway tenants` and imports write into a new tenant that comes without one; tenants that
+	// exist stay as they are
+	DefaultPlan string `key:"default_plan,optional" is:"name" missing:"with plans, a new tenant must name one"`
 	// all requests without a known tenant [share](sharing.md) a busy cluster like one tenant with this weight
 	UnknownWeight int `key:"unknown_weight" default:"1" min:"1" max:"1000"`
 	// tenants that only some sites may serve, see [residency](placement.md#residency). A load balancer that has [missed a change](orders.md#what-a-partition-can-still-do), as in a partition or a pause, goes by the former plan. Moves and cutovers do not check where a domain has members. To change a
@@ -146,6 +151,7 @@ type Resolver struct {
 	limitsSuper       bool
 	refuseUnknown     bool
 	unknownWeight     int
+	defaultPlan       string
 	directory         Directory                // nil: no tenants
 	ownHosts          Directory                // of host names, see OwnHosts; nil: tenants have no own hosts
 	admitsHost        func(*OwnHost, Who) bool // nil: all count
@@ -172,6 +178,7 @@ func NewResolver(cfg Config, d Directory) (*Resolver, error) {
 	r := &Resolver{super: cfg.Super, refuseUnknown: cfg.RefuseUnknown, unknownWeight: cfg.UnknownWeight, directory: d, services: map[string]*Identifier{}}
 	r.residencies, r.placesByName, r.directoryPlaces = indexResidencies(cfg.Residency), cfg.PlacesByName, cfg.DirectoryPlaces
 	r.states, r.pause, r.entryDecidesAccess = cfg.States, cfg.Pause, cfg.EntryDecidesAccess
+	r.defaultPlan = cfg.DefaultPlan
 	// Any client can name the super tenant. So it is free of limits and of refusal only if the operator names it.
 	switch {
 	case r.super == NoSuper:

@@ -25,7 +25,7 @@ func (s *Server) stateOps() []*order.Op {
 		order.Get("/members", "all members and their state; rejected members, and why", s.members).For(public),
 		order.Get("/members/{member}", "one member, by ID or DOMAIN%2FID", s.member).For(public),
 		order.Post("/explain", "how Jetway would handle a request, and why; the request is not sent", s.explain).
-			Does(order.Read).For(public),
+			Does(order.Read),
 		order.Get("/events", "the latest state changes; a stream of server-sent events if Accept is text/event-stream",
 			s.events).For(public),
 		order.Get("/autoscale", "domains that are scaled automatically, and the latest decisions", s.autoscale),

@@ -40,7 +40,7 @@ func whatDecides(before, after balancer.PlacedBy) string {
 // placeFlags adds --domain and --state to a command that edits the tenants file. set gives an entry those that are used.
 func placeFlags(c *cobra.Command) (set func(*tenant.Entry) error) {
 	var domain string
-	state := stateFlag{of: c}
+	var state stateFlag
 	c.Flags().StringVar(&domain, "domain", "", "the `domain` that serves it, or one for each service, of which the first that fits counts; a file needs tenants.directory.domain_column")
 	c.Flags().Var(&state, "state", "active, read-only, maintenance or suspended; a file needs tenants.directory.state_column")
 	completeWith(c, "state", "active", "read-only", "maintenance", "suspended")
@@ -53,6 +53,9 @@ func placeFlags(c *cobra.Command) (set func(*tenant.Entry) error) {
 		e.Settings = settings
 		if c.Flags().Changed("domain") {
 			e.Domain = domain
+		}
+		if state.isEmpty && e.State == tenant.Suspended {
+			return errSuspended(e.Name)
 		}
 		if c.Flags().Changed("state") {
 			e.State = state.State
@@ -74,14 +77,19 @@ func warnIfNoDomain(c *cobra.Command, file string, names []string) {
 // stateFlag implements pflag.Value.
 type stateFlag struct {
 	tenant.State
-	of *cobra.Command
+	isEmpty bool // it means active, but is more likely a variable without a value than a decision
 }
 
 func (s *stateFlag) Set(word string) error {
-	if word == "" && s.of.Name() == "set" { // a variable that is not set would end a suspension unnoticed
-		fmt.Fprintln(s.of.ErrOrStderr(), "--state is empty, which means active (warning)")
-	}
+	s.isEmpty = word == ""
 	return s.UnmarshalText([]byte(word))
+}
+
+func (s *stateFlag) String() string {
+	if s.isEmpty {
+		return ""
+	}
+	return s.State.String()
 }
 
 func (s *stateFlag) Type() string { return "state" }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,6 @@ import (
 	"jetway/internal/compat"
 	"jetway/internal/files"
 	"jetway/internal/text"
-	"jetway/internal/value"
 	"jetway/tenant"
 )
 
@@ -190,13 +190,6 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		}
 		if err == nil {
 			fmt.Fprint(c.OutOrStdout(), result)
-			if plan, _ := c.Flags().GetString("plan"); plan != "" && !tenant.HasPlan(t.Plans, plan) {
-				var known []string
-				for _, p := range t.Plans {
-					known = append(known, p.Name)
-				}
-				fmt.Fprintf(c.ErrOrStderr(), "%s: no plan is called %s, so the tenant gets the limits of the service%s (warning)\n", file, text.Quote(plan), value.DidYouMean(plan, known))
-			}
 			domains, _ := c.Flags().GetString("domain")
 			if warnIfNoDomain(c, file, strings.Fields(domains)); c.Name() == "set" && len(edited.Tenants) == 0 {
 				fmt.Fprintln(c.OutOrStdout(), "nothing has changed, because the file said so already")
@@ -275,13 +268,16 @@ func tenantsAdd() *cobra.Command {
 	c := &cobra.Command{Use: "add NAME", Short: "Add a tenant", Long: "Adds a tenant and prints its id: the next free one, unless one is given. With peers\nor sites, it is one that no other load balancer gives out. It can be in the\ntenant_range of any domain.\n\nA name whose line an editor has removed can get its id back, but without --id\nonly if that is the next free one. An id is remembered only once Jetway has\nloaded the file. A script that holds the file open must open it again after\nthis command, which replaces it.\n\nIf an editor has renamed a tenant, its tokens and certificates count for the next\none with the old name, unless you first send DELETE /api/v1/tenants/OLD-NAME.\n\nWithout acme, an own host needs a certificate file; nothing warns if none fits.\nIts target can be any service without allow_from or listeners, so do not let\ncustomers choose that.",
 		Example: "  jetway tenants add acme.com\n  jetway tenants add acme.com --id 42 --plan gold --hosts www.acme.com=shop.example.com"}
 	c.Flags().Int64Var(&id, "id", 0, "`number` of the tenant; 0: the next free one")
-	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")
+	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan (default: tenants.default_plan)")
 	c.Flags().StringArrayVar(&hosts, "hosts", nil, hostsFlagHelp)
 	c.Flags().BoolVar(&inactive, "inactive", false, "disable the tenant: Jetway refuses its requests")
 	setPlace := placeFlags(c)
-	return editsTenants(c, requireTenantName, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
+	return editsTenants(c, requireTenantName, func(f *tenant.CSVFile, t *config.Tenants, args []string) (string, error) {
 		e := tenant.Entry{Name: args[0], ID: tenant.ID(id), Plan: plan, Inactive: inactive}
 		err := setPlace(&e)
+		if err == nil && f.Get(e.Name).Name == "" { // else Add says that it exists
+			err = newEntryRules(c, t).apply(tenant.Entry{}, &e)
+		}
 		if err != nil {
 			return "", err
 		}
@@ -307,7 +303,7 @@ func tenantsSet() *cobra.Command {
 	var plan string
 	var hosts []string
 	var active bool
-	c := &cobra.Command{Use: "set NAME", SuggestFor: []string{"rename"}, Short: "Change a tenant", Long: "Changes only the values that you give. With a file, --domain does not say that a\nmove or cutover counts first. In the store, --state silently replaces\na suspension, and ends the status and message of an earlier state.\nA --name that the tenant has already\ndoes not undo a rename at a peer that is away. After another --id, say with\n\"jetway tenants orders\" whether its orders follow, before you give others.\nA move does not follow, so undo it first. Requests that still wait under the\nformer name get 403 once another tenant has that. Only \"jetway status\" warns\nof a host that is the address of another tenant, who keeps it. A new name\nsilently ends tokens and client certificates that have the former one.\n\nWith a file, an unknown --plan is saved with a warning, and so lifts the limits of\nthe former one; the store refuses it. While a reload is refused, the command fails\nwith \"the file is changed\", even if it has changed nothing.",
+	c := &cobra.Command{Use: "set NAME", SuggestFor: []string{"rename"}, Short: "Change a tenant", Long: "Changes only the values that you give. With a file, --domain does not say that a\nmove or cutover counts first. In the store, --state ends the status and\nmessage of an earlier state. Only --state active ends a suspension.\nA --name that the tenant has already\ndoes not undo a rename at a peer that is away. After another --id, say with\n\"jetway tenants orders\" whether its orders follow, before you give others.\nA move does not follow, so undo it first. Requests that still wait under the\nformer name get 403 once another tenant has that. Only \"jetway status\" warns\nof a host that is the address of another tenant, who keeps it. A new name\nsilently ends tokens and client certificates that have the former one.\n\nA --plan that would end a residency is refused, unless the tenant is paused.\nAn empty one means tenants.default_plan. While a reload is refused, the command fails\nwith \"the file is changed\", even if it has changed nothing.",
 		Example: "  jetway tenants set acme.com --active=false\n  jetway tenants set acme.com --plan gold"}
 	c.Flags().Int64Var(&id, "id", 0, "`number` of the tenant")
 	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")
@@ -319,7 +315,7 @@ func tenantsSet() *cobra.Command {
 			return errors.New("nothing to change; expected --id, --plan, --hosts, --domain, --state, --set, --active, --name or --issuer-ids")
 		}
 		return requireTenantName(c, args)
-	}, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
+	}, func(f *tenant.CSVFile, t *config.Tenants, args []string) (string, error) {
 		if name := strings.ToLower(args[0]); id > 0 && f.Get(name).Name != "" {
 			if _, err := uniqueID(c, f, name, tenant.ID(id)); err != nil {
 				return "", err
@@ -331,6 +327,7 @@ func tenantsSet() *cobra.Command {
 		}
 		var refused error
 		err = f.Set(args[0], func(e *tenant.Entry) {
+			old := *e
 			refused = setPlace(e)
 			if c.Flags().Changed("id") {
 				e.ID = tenant.ID(id)
@@ -344,6 +341,7 @@ func tenantsSet() *cobra.Command {
 			if c.Flags().Changed("active") {
 				e.Inactive = !active
 			}
+			refused = cmp.Or(refused, newEntryRules(c, t).apply(old, e))
 		})
 		return "", errors.Join(err, refused)
 	})

@@ -23,6 +23,9 @@ makes deleted and renamed tenants anew. Only the first mistake is reported.
 It does not warn if two tenants swap their IDs, and so their orders and bills.
 Jetway then refuses the file if they have keys, and after a restart these keys.
 
+Plans follow the rules of "add" and "set", except for the tenants that --store
+copies from the directory in use. An import removes no allow_from of a tenant.
+
 To change from YAML to a table, import the whole file into an empty one. Only then
 new names keep their API keys, so check that their IDs are the same. Jetway can
 miss another ID: it compares with the last file that it has loaded in each format
@@ -76,7 +79,7 @@ balancer, once that runs again; elsewhere it can make each tenant twice.`,
 		if err != nil {
 			return "", err
 		}
-		domains := map[string]bool{}
+		domains, rules := map[string]bool{}, newEntryRules(c, t)
 		for _, e := range more.Entries {
 			for name := range strings.FieldsSeq(e.Domain) {
 				domains[name] = true
@@ -99,6 +102,14 @@ balancer, once that runs again; elsewhere it can make each tenant twice.`,
 			}
 			if !more.HasSettings {
 				e.Settings = old.Settings
+			}
+			if kept := tenant.KeepAllowFrom(old.Settings, e.Settings); kept != e.Settings {
+				fmt.Fprintf(c.ErrOrStderr(),
+					"%s keeps its allow_from; \"jetway tenants set %[1]s --set allow_from=\" removes it\n", e.Name)
+				e.Settings = kept
+			}
+			if err := rules.apply(old, &e); err != nil {
+				return "", fmt.Errorf("%s: %w", args[0], err)
 			}
 			f.Put(e, more.HasHosts)
 		}

@@ -129,6 +129,24 @@ func (d *decoder) checkAliases(t *directory.Config) {
 	}
 }
 
+// completeCredential requires a credential in a service that finds its tenants in no other way. If names count too,
+// either default could be wrong: requests with only a name have no quota and no bill, but can be those of browsers.
+func (d *decoder) completeCredential(c *Config, cl *clusterAt, f *filter.Config) {
+	switch proofs := c.Tenants.ProofRules(cl.Service); {
+	case len(proofs) == 0 || f.Credential != "":
+	case slices.Contains(f.Off, "credential"):
+		f.Credential = filter.CredentialOptional
+		f.Off = slices.DeleteFunc(slices.Clone(f.Off), func(key string) bool { return key == "credential" })
+	case len(proofs) == len(c.Tenants.RulesOf(cl.Service)):
+		f.Credential = filter.CredentialRequired
+	case len(cl.Hosts) > 0 || cl.Service == "defaults":
+		d.problem(cl.at, fmt.Sprintf("service %s finds tenants both by a credential and by a name, "+
+			"and does not say whether a name is enough", quote(cl.Service)),
+			`"credential: required" in the service, or "credential: optional" to serve requests with only a name, `+
+				"which have no quota and are in no bill")
+	}
+}
+
 // addIdentify gives a cluster the rules of its service that check credentials.
 func (d *decoder) addIdentify(c *Config, cl *clusterAt, b *block) {
 	if rules := c.Tenants.ProofRules(cl.Service); len(rules) > 0 {

@@ -177,7 +177,7 @@ func (d *decoder) tryFilters() {
 // NewFilters creates the filters of all clusters. It takes those that have not changed from the set.
 func (c *Config) NewFilters(set *filter.Set) (*filter.Chains, error) {
 	chains := set.Prepare(readFilterFile)
-	chains.Everywhere = c.claimHeadersOfAll()
+	chains.Everywhere, chains.KeysOfOthers = c.claimHeadersOfAll(), c.keyHeadersOfOthers()
 	for id, filters := range c.filters {
 		if err := chains.Add(id, filters.Entries()); err != nil {
 			return nil, err

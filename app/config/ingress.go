@@ -38,7 +38,9 @@ func (d *decoder) checkIngress(f *configFile, claims listenAddresses) {
 	}
 	defaults := f.Block
 	defaults.Filters.Rules, defaults.Filters.Redirect, defaults.Filters.Respond, defaults.Filters.URLRewrite = nil, nil, nil, nil // they are about the paths of the file's hosts
-	d.addIdentify(c, &clusterAt{ClusterConfig: balancer.ClusterConfig{Service: "defaults"}, at: valueOf(d.root, "ingress")}, &defaults)
+	routes := &clusterAt{ClusterConfig: balancer.ClusterConfig{Service: "defaults"}, at: valueOf(d.root, "ingress")}
+	d.completeCredential(c, routes, &defaults.Filters)
+	d.addIdentify(c, routes, &defaults)
 	b := &ingress.Base{Cluster: defaults.Cluster, Filters: defaults.Filters, ReadFile: readFilterFile, Listeners: c.Proxy.Listeners, HTTPSPort: c.Proxy.HTTPSPort(),
 		TrustsProxies: len(c.Proxy.TrustedProxies) > 0, Addresses: []string{c.Admin.Address}, Hosts: map[string]bool{}, Services: map[string]ingress.FileService{}}
 	if d.at(&f.Block.Cluster.Affinity.Mode) == nil {

@@ -35,8 +35,24 @@ func (d *decoder) checkTenants(c *Config) {
 		d.problem(d.at(&t.Plans), "there are too many plans", fmt.Sprintf("at most %d", plansMax))
 	}
 	d.checkDirectory(&t.Directory)
+	d.checkDefaultPlan(t)
+	if t.Directory.Store && d.at(&t.RefuseUnknown) == nil {
+		t.RefuseUnknown = true
+	}
 	if !hasDirectory && t.RefuseUnknown {
 		d.warn(d.at(&t.RefuseUnknown), "Jetway will refuse every request that names a tenant, because there is no tenant directory", "tenants.directory")
+	}
+}
+
+// checkDefaultPlan requires a plan that exists, and a directory in which Jetway makes tenants.
+func (d *decoder) checkDefaultPlan(t *Tenants) {
+	switch at := d.at(&t.DefaultPlan); {
+	case t.DefaultPlan == "":
+	case !tenant.HasPlan(t.Plans, t.DefaultPlan):
+		d.problem(at, "no plan is called "+quote(t.DefaultPlan), "one of tenants.plans")
+	case !t.Directory.Store && !IsTable(t.Directory.TenantsFile):
+		d.problem(at, "default_plan is for the tenants that Jetway adds, and it adds none to this directory",
+			"the store or a .csv file in tenants.directory, or no default_plan")
 	}
 }
 

@@ -177,15 +177,12 @@ func stageFiles(old *config.Config, o admin.ConfigFile, drafts drafts) (*config.
 	}
 	next, err := config.Load(draft)
 	if err == nil {
-		err = cmp.Or(old.CheckVariables(next), checkAppliedVariables(old, next))
+		err = cmp.Or(old.CheckVariables(next), checkAppliedVariables(old, next), followState(old, next))
 	}
 	if err != nil {
 		return nil, nil, err
 	}
 	old.WarnOfNewVariables(next)
-	if old.StateDir == "" {
-		next.DisableStateDir()
-	}
 	main, err := newStagedFile(old.File, o.Text)
 	if err != nil {
 		return nil, nil, err

@@ -15,7 +15,7 @@ import (
 func (lb *loadBalancer) hideCredentials(v *admin.Explanation) {
 	cfg := lb.reloader.current.Load()
 	hideTokensInQuery(v, cfg.Proxy.AccessLog.TokenParameters)
-	for i := range v.Filters { // they quote the configuration, and every user of the machine can ask
+	for i := range v.Filters { // they quote the configuration, and a token that only reads can ask
 		f := &v.Filters[i]
 		f.About = lb.logging.withoutSecrets(f.About)
 		for j := range f.Notes {

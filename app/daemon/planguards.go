@@ -48,6 +48,26 @@ func (t *tenantComponent) checkPlanGuards(c *change) error {
 	return nil
 }
 
+// checkResidencies returns a largeChange if an editor has ended a residency by another plan in the tenants file.
+func (t *tenantComponent) checkResidencies(c *change) (err error) {
+	old, next, tenants := t.current().list, c.directory.list, c.routing.Tenants
+	if old == nil || next == nil || old == next || !tenants.BindsPlans() {
+		return nil
+	}
+	book := t.router.Table().Orders()
+	old.Each(func(name []byte, was tenant.Facts) bool {
+		is, outcome := next.Lookup(name, 0)
+		if outcome == tenant.Unknown || is.Plan == was.Plan || book.Get(string(name), is.ID).Pause.Covers("") {
+			return true
+		}
+		if ended := tenants.CheckResidency(string(name), t.plans.PlanOf(&was), t.plans.PlanOf(&is)); ended != nil {
+			err = largeChange(ended.Error())
+		}
+		return err == nil
+	})
+	return err
+}
+
 // awaitPlansOfFile does before the first request what a refused reload does, for a process that starts with a saved configuration.
 func (t *tenantComponent) awaitPlansOfFile(saved *config.Config) {
 	if next, _ := loadNext(saved); next != nil { // the reloader reports the error

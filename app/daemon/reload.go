@@ -244,8 +244,8 @@ func loadNext(old *config.Config) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	if old.StateDir == "" {
-		next.DisableStateDir()
+	if err := followState(old, next); err != nil {
+		return nil, err
 	}
 	old.WarnOfNewVariables(next)
 	return next, old.CheckVariables(next)

@@ -3,14 +3,17 @@ package daemon
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
+	"golang.org/x/sys/unix"
 
 	"jetway/app/config"
+	"jetway/app/usage"
 	"jetway/internal/files"
 	"jetway/internal/store"
 )
@@ -44,12 +47,33 @@ func lockStateDir(dir string) (*os.File, error) {
 	return lock, nil
 }
 
-// lacksOnlyCopy reports whether an error of lockStateDir leaves Jetway without its stored tenants, so that it would serve suspended
-// ones. A read-only folder still has them.
-func lacksOnlyCopy(cfg *config.Config, ofLock error) bool {
-	hasOnlyCopy := cfg.Tenants.Directory.Store && cfg.Standby == nil && cfg.Store == nil && len(cfg.Proxy.Sites) == 0
-	stored, _ := os.ReadDir(filepath.Join(cfg.StateDir, store.FolderName))
-	return hasOnlyCopy && (cfg.StateDir == "" || len(stored) == 0 || errors.Is(ofLock, errStateInUse))
+// checkWritable returns an error if this process may not save files in a folder for state. A full disk is none: the
+// folder still has all that was confirmed, and Jetway saves the rest when there is room.
+func checkWritable(dir string) error {
+	for _, path := range []string{dir, filepath.Join(dir, store.FolderName), filepath.Join(dir, usage.Folder)} {
+		err := unix.Faccessat(unix.AT_FDCWD, path, unix.W_OK|unix.X_OK, unix.AT_EACCESS)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("cannot write to %q: %w", path, err)
+		}
+	}
+	return nil
+}
+
+// errNeedsState adds to the reason for which there is no folder why that stops a configuration.
+func errNeedsState(reason error) error {
+	return fmt.Errorf("%w; with stored tenants, API keys or quotas, Jetway needs a loadbalancer.state_dir "+
+		"that it can write and that no other process uses", reason)
+}
+
+// followState gives the next configuration no folder if the process has none. It must not begin to need one then.
+func followState(old, next *config.Config) error {
+	if old.StateDir != "" {
+		return nil
+	}
+	if next.DisableStateDir(); next.NeedsState() && !old.NeedsState() {
+		return errNeedsState(errors.New(`this process runs without its folder, so the change needs "jetway upgrade"`))
+	}
+	return nil
 }
 
 // isLockOf reports whether a lock, which can be nil, is that of the folder that has this path now.

@@ -282,7 +282,8 @@ func createTenant(c *Call, in *struct {
 			return err
 		}
 		t.NoteSignUp()
-		return in.apply(c, t)
+		plan := *cmp.Or(in.Plan, new(""))
+		return cmp.Or(in.apply(c, t), c.replaceSettings(t, in.Settings), c.setPlan(t, plan, true))
 	}, func(b *store.Batch) {
 		if isRepeat {
 			c.leaveNoReceipt()
@@ -398,7 +399,12 @@ func changeTenant(c *Call, in *tenantChange) (*TenantResult, error) {
 				return conflict(&FieldError{"name", fmt.Errorf("the configuration has the host %s for %s, so it would lose that; first add such a host for %s beside it", address, before.Name, t.Name)})
 			}
 		}
-		if err := cmp.Or(c.checkGuardsFollow(before.Name, t.Name), fields.apply(c, t)); err != nil {
+		err = cmp.Or(c.checkGuardsFollow(before.Name, t.Name), fields.apply(c, t),
+			fields.changeSettings(c, t, in.isWhole), fields.checkState(c, t))
+		if err == nil && fields.Plan != nil {
+			err = c.setPlan(t, *fields.Plan, false)
+		}
+		if err != nil {
 			return err
 		}
 		noteLists(t, fields.Hosts, fields.IssuerIDs)

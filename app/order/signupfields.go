@@ -18,13 +18,13 @@ import (
 
 // tenantFields are those of a new tenant, and of a change. nil stays as it is.
 type tenantFields struct {
-	Plan      *string          `query:"plan" doc:"one of tenants.plans; empty: none"`
+	Plan      *string          `query:"plan" doc:"one of tenants.plans; empty: tenants.default_plan"`
 	Domain    *string          `query:"domain" doc:"the domain that serves it, or one for each service; empty: the configuration decides"`
-	State     *tenant.State    `query:"state" doc:"active, read-only, maintenance or suspended, as the route state gives it; an earlier status and message end"`
+	State     *tenant.State    `query:"state" doc:"active, read-only, maintenance or suspended, as the route state gives it; only active ends a suspension"`
 	Active    *bool            `query:"active" doc:"false disables it, whatever its state"`
 	Hosts     *[]Host          `body:"hosts" doc:"all its own hosts"`
 	IssuerIDs *[]string        `body:"issuer_ids" doc:"all IDs that the issuer of tokens has for it"`
-	Settings  *tenant.Settings `body:"settings" doc:"all its own limits, quotas and allowed networks"`
+	Settings  *tenant.Settings `body:"settings" doc:"its own limits, quotas and allowed networks; a change keeps those that it does not name, and null removes one"`
 }
 
 // Host is a host name that belongs to a tenant.
@@ -75,14 +75,8 @@ func (e *Env) newName(given string) (string, error) {
 	return name, nil
 }
 
-// apply changes a tenant, apart from its state.
+// apply changes a tenant, apart from its plan, its settings and its state.
 func (in *tenantFields) apply(c *Call, t *stored.Tenant) error {
-	if in.Plan != nil {
-		plan, err := c.planNamed(*in.Plan)
-		if t.SetPlan(plan); err != nil {
-			return inField("plan", err)
-		}
-	}
 	if in.Domain != nil {
 		domains := value.List(*in.Domain)
 		if t.SetDomain(strings.Join(domains, " ")); len(domains) > 0 {
@@ -94,12 +88,6 @@ func (in *tenantFields) apply(c *Call, t *stored.Tenant) error {
 	if in.Active != nil {
 		t.SetActive(*in.Active)
 	}
-	if in.Settings != nil {
-		if err := c.checkSettings(in.Settings); err != nil {
-			return err
-		}
-		t.SetSettings(in.Settings.Text())
-	}
 	if in.Hosts != nil {
 		if err := c.setHosts(t, *in.Hosts, true); err != nil {
 			return err
@@ -109,6 +97,68 @@ func (in *tenantFields) apply(c *Call, t *stored.Tenant) error {
 		return setIssuerIDs(t, *in.IssuerIDs)
 	}
 	return nil
+}
+
+// setPlan gives a plan to a tenant that is new or exists. One that exists without a plan can stay so.
+func (e *Env) setPlan(t *stored.Tenant, given string, isNew bool) error {
+	tenants, was := e.Router.Table().Tenants(), t.Entry().Plan
+	if !isNew && given == "" && was == "" {
+		t.SetPlan("")
+		return nil
+	}
+	plan, err := tenants.ChoosePlan(t.Name, given)
+	if err != nil {
+		return inField("plan", err)
+	}
+	if !e.Book.Get(t.Name, t.ID).Pause.Covers("") {
+		if err := tenants.CheckResidency(t.Name, was, plan); err != nil {
+			return conflict(inField("plan", err))
+		}
+	}
+	t.SetPlan(plan)
+	return nil
+}
+
+// checkState refuses a state that would end a suspension in passing. An empty one counts as active, but is more likely
+// a variable without a value than a decision.
+func (in *tenantFields) checkState(c *Call, t *stored.Tenant) error {
+	if in.State == nil {
+		return nil
+	}
+	next := *in.State
+	if c.Param(Param{Name: "state"}) == "" {
+		next = tenant.ReadOnly
+	}
+	return conflict(inField("state", c.Book.Get(t.Name, t.ID).CheckState("", next)))
+}
+
+// replaceSettings replaces all settings of a tenant. s can be nil.
+func (e *Env) replaceSettings(t *stored.Tenant, s *tenant.Settings) error {
+	if s == nil {
+		return nil
+	}
+	if err := e.checkSettings(s); err != nil {
+		return err
+	}
+	t.SetSettings(s.Text())
+	return nil
+}
+
+// changeSettings changes the settings that the body of a call names. In place of an object, null removes all. A whole
+// tenant also loses those that it does not name, except allow_from.
+func (in *tenantFields) changeSettings(c *Call, t *stored.Tenant, isWhole bool) error {
+	given := string(c.Body["settings"])
+	isObject := strings.HasPrefix(given, "{")
+	if in.Settings == nil || given != "" && !isObject {
+		return c.replaceSettings(t, in.Settings)
+	}
+	if err := c.checkSettings(in.Settings); err != nil {
+		return err
+	}
+	if isWhole {
+		t.SetSettings(tenant.KeepAllowFrom(t.Entry().Settings, ""))
+	}
+	return inField("settings", t.ChangeSettings(given))
 }
 
 func (e *Env) checkSettings(s *tenant.Settings) error {
@@ -145,17 +195,6 @@ func (in *tenantFields) result(c *Call, t *stored.Tenant) *TenantResult {
 		v.Standing = StandingOf(&tenant.Facts{Inactive: !*v.Active}, r.Encode())
 	}
 	return v
-}
-
-// planNamed returns the name of a plan as the configuration writes it.
-func (e *Env) planNamed(name string) (string, error) {
-	tenants := e.Router.Table().Tenants()
-	if name == "" {
-		return "", nil
-	} else if p := tenants.PlanNamed(name); p != nil {
-		return p.Name, nil
-	}
-	return "", fmt.Errorf("no plan is called %s; expected one of tenants.plans%s", text.Quote(name), value.DidYouMean(name, tenants.PlanNames()))
 }
 
 // domainNames returns the domains in which a tenant can be placed.

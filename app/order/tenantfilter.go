@@ -2,7 +2,6 @@ package order
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"maps"
 	"math/bits"
@@ -63,7 +62,10 @@ func (e *Env) filterFor(q *TenantQuery) (x *tenantFilter, err error) {
 	} else if err != nil && q.State != Disabled && q.State != paused {
 		return nil, &FieldError{"state", errors.New(`parameter "state" is ` + text.Quote(q.State) + "; expected active, read-only, maintenance, suspended, disabled or paused")}
 	}
-	if x.plan, err = e.planNamed(*cmp.Or(q.Plan, new(string))); err != nil {
+	if q.Plan != nil && *q.Plan != "" {
+		x.plan, err = x.table.Tenants().ChoosePlan("", *q.Plan)
+	}
+	if err != nil {
 		if x.gonePlan = planInUse(x.table.Tenants(), *q.Plan); x.gonePlan == 0 {
 			return nil, inField("plan", err)
 		}

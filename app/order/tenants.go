@@ -231,28 +231,12 @@ func giveState(c *Call, o orders.Order, s orders.State) (*OrderResult, error) {
 		if s.State == tenant.Active && (s.Message != "" || s.Status != 0) {
 			result.Notes = append(result.Notes, "the clients of an active tenant get no message and no status")
 		}
-		result.Notes = append(result.Notes, endedSuspensions(before, o.Service, s.State)...)
 		f := c.Router.Table().Tenants().Peek(o.Tenant)
 		if now := StandingOf(&f.Facts, d.Book.Of(f.Name(), o.TenantID)); f.State > s.State || f.Inactive || s.State == tenant.Active && o.Service == "" {
 			result.Notes = append(result.Notes, now.Obstacles(o.Tenant)...)
 		}
 		return result, err
 	})
-}
-
-// endedSuspensions returns a note for each suspension that a state for a service replaces, unless that is plainly its purpose.
-func endedSuspensions(before []StateView, service string, next tenant.State) (notes []string) {
-	for _, was := range before {
-		isMeant := next == tenant.Active && (service == "" || service == was.Service)
-		switch in := cmp.Or(service, was.Service); {
-		case was.State != tenant.Suspended.String() || next == tenant.Suspended || isMeant:
-		case in == "":
-			notes = append(notes, "this replaces the suspension")
-		case was.Service == "" || was.Service == in:
-			notes = append(notes, "this replaces the suspension in service "+in)
-		}
-	}
-	return slices.Compact(notes)
 }
 
 func (in *pauseInput) give(c *Call, verb string, o orders.Order) (*OrderResult, error) {
@@ -307,7 +291,7 @@ func (e *Env) addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 	slices.SortStableFunc(v.States, func(a, b StateView) int { return min(len(b.Service), 1) - min(len(a.Service), 1) })
 	for _, s := range v.States {
 		own, then := r.States[s.Service], stateWords(r.StateIn(""))
-		if s.Service == "" {
+		if s.Service == "" || !r.StateIn("").State.MayReplace(own.State) {
 			then = tenant.Active.String()
 		}
 		if text, flag := in(s.Service); stateWords(own) != then {

@@ -171,6 +171,8 @@ func tenantCommands(state, pause, resume, refresh, keep, drop *Op) []Command {
 Browsers get a page with the message. A suspension also closes WebSockets and
 streams. If the directory has a stricter state, that one counts.
 
+Only "active" ends a suspension. Until then, read-only and maintenance are refused.
+
 A load balancer that lacks the tenant, as with a new folder or while the directory
 is down, gives the state to its name. Run "jetway tenants refresh" before a rename,
 or the state stays with the name. After a rename in an outage, it can miss the

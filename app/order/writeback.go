@@ -15,8 +15,8 @@ import (
 // tenantBodyMax has room for a tenant with the most hosts, their states and its figures.
 const tenantBodyMax = 4 << 20
 
-// replaceTenant clears what is missing, because a response leaves out what is empty. It keeps the state and active,
-// which can only keep clients out.
+// replaceTenant clears what is missing, because a response leaves out what is empty. It keeps the state, active and
+// allow_from, which can only keep clients out.
 func replaceTenant(c *Call, in *tenantChange) (*TenantResult, error) {
 	in.Plan, in.Domain = cmp.Or(in.Plan, new(string)), cmp.Or(in.Domain, new(string))
 	in.Hosts, in.IssuerIDs = cmp.Or(in.Hosts, new([]Host)), cmp.Or(in.IssuerIDs, new([]string))

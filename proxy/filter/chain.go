@@ -84,7 +84,8 @@ type instance struct {
 
 // Chains are the filters of one configuration. They are of no effect until Set.Commit.
 type Chains struct {
-	Everywhere []string // headers of logins that no client may send to any service
+	Everywhere   []string            // headers of logins that no client may send to any service
+	KeysOfOthers map[string][]string // by service, see balancer.ServiceFilters
 
 	set         *Set
 	readFile    func(path string) ([]byte, error)
@@ -136,7 +137,9 @@ func (c *Chains) Fill(routing *balancer.Config) {
 	}
 	shareLoginHeaders(routing.Clusters, services)
 	for i := range routing.Clusters {
-		routing.Clusters[i].OfService = services[routing.Clusters[i].Service]
+		cluster := &routing.Clusters[i]
+		cluster.OfService = services[cluster.Service]
+		cluster.OfService.KeysOfOthers = c.KeysOfOthers[cluster.Service]
 	}
 }
 

@@ -31,8 +31,9 @@ type Config struct {
 	// headers, so it gets the first rule with their names. A rule with `methods` or `headers` needs its own `cors` if a wider rule has another. A request
 	// that Jetway cannot read, such as one that gets 431, has no such headers, nor has the 404 for one that no service takes. `redirect: https` also redirects preflights, which browsers refuse. An origin cannot be `null`, or have `*` as its port
 	CORS *CORS `key:"cors" short:"allow_origins"`
-	// required: 401 without a [credential](credentials.md) of `identify`; ignored: Jetway checks none
-	Credential Credential  `key:"credential,optional" words:"optional,required,ignored" missing:"optional"`
+	// required: 401 without a [credential](credentials.md) of `identify`; optional: a request can come without one, and
+	// then has no quota and is in no bill; ignored: Jetway checks none
+	Credential Credential  `key:"credential,optional" words:"optional,required,ignored" missing:"required if identify has only credentials; a mistake if it also has names"`
 	Identify   Identify    `from:"identify" per:"host"`
 	ClientCert *ClientCert `from:"client_certificate"` // only added routes have it
 	// asks for a [password](logins.md#passwords); a single value stands for file.
@@ -70,7 +71,7 @@ type Config struct {
 	// Its requests count as load, and so wake an empty elastic cluster; with a 5xx they count as errors, also for alarms. A bill never has them as `refused`
 	Respond *Respond `key:"respond" short:"status" whole:"redirect_to"`
 	// members get [another path or Host](routing.md#changed-paths); parameters of `Link`, such as `imagesrcset`, are not translated. A group such as `$1` keeps the
-	// suffix that affinity `route` adds to `;jsessionid=`. `explain` shows the result to any local user. It hides only a variable behind a `?` that is written in the file, if its value has 6 characters or more and no `$1`, which counts as a group
+	// suffix that affinity `route` adds to `;jsessionid=`. `explain` shows the result, and hides only a variable behind a `?` that is written in the file, if its value has 6 characters or more and no `$1`, which counts as a group
 	URLRewrite *URLRewrite `key:"url_rewrite" whole:""`
 
 	Off []string // keys that the file has switched off

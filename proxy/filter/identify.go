@@ -22,8 +22,9 @@ import (
 // Credential says whether requests need a credential of Identify.
 type Credential string
 
-// Two of its values. The third one is the same as none.
+// Its values.
 const (
+	CredentialOptional Credential = "optional"
 	CredentialRequired Credential = "required"
 	CredentialIgnored  Credential = "ignored"
 )
@@ -126,6 +127,9 @@ func (list Identify) New(env *Env) (Filter, error) {
 	f.Response = id.varyOnCredentials
 	f.Early = func(x *Exchange) *Reply {
 		x.login.missing, x.login.parameters, x.login.refusal = id.missing, parameters, id.check(x)
+		if !x.login.ignored {
+			x.login.checked = id
+		}
 		return nil
 	}
 	return f, checkIdentityHeaders(f.identity)
@@ -336,6 +340,30 @@ func (p *place) checkKey(x *Exchange, key []byte, client uint64) *Reply {
 	x.login.key = hash
 	x.verified(name, "api_key")
 	return nil
+}
+
+// DropUncheckedKeys removes the API keys in a header of the request, unless its service has checked them. It needs no
+// filters. In Authorization, passwords and signed tokens stay, because no member takes them for a key.
+func (r *Runner) DropUncheckedKeys(request *http1.Header, name string) {
+	checksIt := func(p *place) bool {
+		return p.kind == inHeader && strings.EqualFold(p.name, name) && (p.hasKeys || !p.isAuthorization())
+	}
+	if id := r.login.checked; id != nil && slices.ContainsFunc(id.places, checksIt) {
+		return
+	}
+	if !strings.EqualFold(name, "authorization") {
+		request.DropAllSpellings(name)
+		return
+	}
+	for i := range request.Fields {
+		if f := &request.Fields[i]; http1.SameHeader(f.Name, name) {
+			value, isBearer := afterScheme(f.Value, "bearer")
+			if !isBearer {
+				value = f.Value
+			}
+			f.Drop = f.Drop || (isBearer || !bytes.ContainsAny(value, " \t")) && !IsToken(value)
+		}
+	}
 }
 
 func (id *identify) checkCert(x *Exchange) *Reply {

@@ -53,6 +53,7 @@ type login struct {
 	lacksTenant bool // it has a good token without a tenant, so it cannot prove one
 
 	tokens  goodTokens
+	checked *identify // it has checked all credentials in its places; nil: none has
 	waiting *identify // its refusal ends if forward_auth chooses among the tenants of a token; nil: none
 }
 

@@ -111,6 +111,9 @@ func (d *Desk) SetState(ctx context.Context, o Order, s State) (Result, error) {
 		return Result{}, err
 	}
 	return d.tell(ctx, &o, d.Book.table.UpdateAnyway(d.Book.changeOf(&o, func(now *Record) (*Record, error) {
+		if err := now.CheckState(o.Service, s.State); err != nil {
+			return nil, err
+		}
 		s.Number, s.By = d.Book.nextNumber(now), o.By
 		return &Record{States: map[string]State{o.Service: s}}, nil
 	})))

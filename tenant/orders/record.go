@@ -21,6 +21,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"jetway/tenant"
@@ -125,6 +126,25 @@ func (r *Record) StateIn(service string) State {
 		return all
 	}
 	return r.States[service]
+}
+
+// CheckState returns an error if another state than Active would end a suspension. An empty service means all.
+func (r *Record) CheckState(service string, next tenant.State) error {
+	reached := []string{service}
+	if service == "" {
+		reached = slices.Sorted(maps.Keys(r.States))
+	}
+	for _, in := range reached {
+		switch {
+		case next.MayReplace(r.StateIn(in).State):
+		case r.StateIn("").State == tenant.Suspended:
+			return fmt.Errorf(`tenant %s is suspended, and only "jetway tenants state %[1]s active" ends that`, r.Tenant)
+		default:
+			return fmt.Errorf(`tenant %s is suspended in service %s, and only `+
+				`"jetway tenants state %[1]s active --service %[2]s" ends that`, r.Tenant, in)
+		}
+	}
+	return nil
 }
 
 // InEffect reports whether the record changes anything for requests.

@@ -164,7 +164,7 @@ func TestLocalUserOverTCP(t *testing.T) {
 	slices.Sort(open)
 	t.Logf("%d requests refused, %d limited, %d answered; without proof: %s", refused, limited, answered, strings.Join(open, ", "))
 	want := []string{"GET /api/v1/dashboard", "GET /api/v1/domains", "GET /api/v1/events", "GET /api/v1/health", "GET /api/v1/log-level", "GET /api/v1/members", "GET /api/v1/members/w1",
-		"GET /api/v1/openapi.json", "GET /api/v1/overview", "GET /api/v1/peers", "GET /api/v1/services", "GET /api/v1/traffic", "GET /api/v1/traffic/members", "GET /api/v1/whoami", "GET /metrics", "GET /ping", "GET /ready", "GET /version", "POST /api/v1/explain"}
+		"GET /api/v1/openapi.json", "GET /api/v1/overview", "GET /api/v1/peers", "GET /api/v1/services", "GET /api/v1/traffic", "GET /api/v1/traffic/members", "GET /api/v1/whoami", "GET /metrics", "GET /ping", "GET /ready", "GET /version"}
 	if !slices.Equal(open, want) {
 		t.Errorf("open to everybody: %s\nwant %s", open, want)
 	}

@@ -39,6 +39,9 @@ func credentialPoints() []point {
 		p := newPoint("q", name)
 		p.Group, p.Anew, p.Tenants, p.Load.Path, p.Load.Fields = group, true, 1000, "/t/tenant0/b100", fields+"\r\n"
 		p.Feature = feature{Service: "identify: [" + rule + `{path: "/t/{tenant}/"}]`, HAProxy: haproxy, Credentials: true}
+		if rule != "" {
+			p.Feature.Service += "\n    credential: optional"
+		}
 		return p
 	}
 	_, token := benchIssuer()

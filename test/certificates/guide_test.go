@@ -98,9 +98,9 @@ func (r *reader) plan() {
 const smallTenants = 40
 
 func (r *reader) slow() {
-	list := "name\n"
+	list := "name,plan\n"
 	for i := range smallTenants {
-		list += fmt.Sprintf("t%d\n", i)
+		list += fmt.Sprintf("t%d,pro\n", i)
 	}
 	r.write(r.first.root+"/root/more.csv", list)
 	r.first.run("jetway tenants import /root/more.csv")

@@ -110,6 +110,7 @@ func TestTokens(t *testing.T) {
 services:
   api:
     hosts: [api.test, "*.app.test"]
+    credential: optional
     rules: [{path: /limited, limits: {tenant_rate: 0.001, tenant_burst: 1}}]
     domains:
       shared: {}

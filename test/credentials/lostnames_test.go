@@ -30,8 +30,10 @@ func TestNameChangesHands(t *testing.T) {
 	}))
 	s := start(t, fmt.Sprint("api next bylogin byhost pages:", pages), fmt.Sprintf(`
   directory: {store: true}
+  unknown: default
   identify: [{jwt: {issuer: %q, audience: api, claim: org}}, {host: "{tenant}.app.test"}, {host: "{tenant}.pages.test"}]
 services:
+  defaults: {credential: optional}
   api: {hosts: [api.test], domains: {api: {}, next: {tenant_range: none}}}
   bylogin: {hosts: [app.test], forward_auth: {url: %q, tenant_header: X-Org, cache: 1h}, domains: {bylogin: {}}}
   byhost: {hosts: ["*.app.test"], forward_auth: {url: %[2]q, cache: 1h}, domains: {byhost: {}}}

@@ -27,6 +27,7 @@ func TestSeveralCredentials(t *testing.T) {
     - api_key: {header: X-Api-Key}
     - host: "{tenant}.app.test"
 services:
+  defaults: {credential: optional}
   api: {hosts: [api.test, "*.app.test"], domains: {shared: {}}}
   login: {hosts: [login.test], forward_auth: {url: %q, tenant_header: X-Org}, domains: {login: {}}}
   users: {hosts: [users.test], forward_auth: {url: %[2]q, headers: [X-User]}, domains: {users: {}}}

@@ -32,6 +32,7 @@ func startWithKeys(t *testing.T, more, service string, opts ...harness.Option) *
 	return start(t, "shared", more+`
   identify: [{api_key: {}}, {host: "{tenant}.app.test"}]
 services:
+  defaults: {credential: optional}
   api: {hosts: [api.test, "*.app.test"], domains: {shared: {}}, `+service+"}\n",
 		append(opts, harness.WithFile("api-keys.csv", fmt.Sprintf("tenant,sha256\nacme,%s\nacme,%s\nbeta,%s\nbig,%s\n", hash("a1"), hash("a2"), hash("b1"), hash("g1"))))...)
 }

@@ -72,8 +72,10 @@ tenants:
   directory: {store: true}
   identify: [{api_key: {header: X-Api-Key}}, {host: "{tenant}.app.test"}]
   unknown: refuse
-  plans: {small: {daily_quota: {requests: 5}}}
+  default_plan: basic
+  plans: {basic: {}, small: {daily_quota: {requests: 5}}}
 services:
+  defaults: {credential: optional}
   app: {hosts: ["*.app.test"], health: {type: none, slow_start: 0s}, domains: {shared: {}}}
 `, p.name, p.http, address(), f.more, f.gossip[len(f.gossip)-1], strings.Join(f.gossip, ", "), f.member, address())
 	p.Jetway = harness.Start(f.t, p.conf+f.store, harness.Unready(), harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"),

@@ -160,6 +160,15 @@ autoscaling: {enabled: true, maxReplicas: 7}
 			t.Errorf("the notes for %q: %v\n%s", more, err, out)
 		}
 	}
+	for _, needs := range []string{"  tenants: {directory: {store: true}}\n", "  tenants: {identify: [{api_key: {}}]}\n",
+		"      identify: [{api_key: {}}]\n", "  tenants: {plans: {free: {daily_quota: {requests: 5}}}}\n"} {
+		for _, more := range []string{"", "persistence: {enabled: false}", "database: {secret: db}"} {
+			_, err := helm(t, example+needs+more, "template", chartFolder)
+			if (err == nil) != (more != "") || err != nil && !strings.Contains(err.Error(), "persistence.enabled") {
+				t.Errorf("%s%s: %v", needs, more, err)
+			}
+		}
+	}
 	if _, err := helm(t, "image: x\nconfig: {services: {shop: {host: a}}}", "template", chartFolder); err == nil || !strings.Contains(err.Error(), "host") {
 		t.Errorf("a mistake in the configuration: %v", err)
 	}

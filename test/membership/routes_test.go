@@ -57,7 +57,7 @@ tenants: {identify: [{path: "/t/{tenant}/"}, {api_key: {header: X-Key}}], direct
 membership:
   static: [{domain: shared, host: 127.0.0.1, http: %d}, {domain: private, host: 127.0.0.1, http: %d}, {domain: shared, sub_domain: mgt, id: m, host: 127.0.0.1, http: %[5]d}]
 services:
-  defaults: {response_headers: {X-Default: "1"}, limits: {tenant_rate: 0.01, tenant_burst: 3}}
+  defaults: {credential: optional, response_headers: {X-Default: "1"}, limits: {tenant_rate: 0.01, tenant_burst: 3}}
   shop:
     hosts: [shop.test, "*.shop.test"]
     route_namespaces: [ns]

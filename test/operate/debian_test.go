@@ -33,7 +33,7 @@ func TestDebian(t *testing.T) {
 	d.write("pair.pem", cert+key)
 	d.write("tenants.csv", "name,id\n")
 	d.write("loadbalancer.conf", fmt.Sprintf(debianConf, d.shared.Port, d.private.Port))
-	d.sh("jetway tenants add acme && jetway tenants add bolt && runuser -u jetway -- jetway tenants add tiny --plan free")
+	d.sh("jetway tenants add acme --plan pro && jetway tenants add bolt --plan pro && runuser -u jetway -- jetway tenants add tiny --plan free")
 	d.sh("systemctl enable --now jetway && jetway move acme --to private")
 	d.expect("tiny", "200")
 	d.check("with the last release")
@@ -101,7 +101,7 @@ membership:
 tenants:
   identify: [{host: "{tenant}.app.test"}]
   directory: {file: tenants.csv}
-  plans: {free: {monthly_quota: {requests: 1}}}
+  plans: {free: {monthly_quota: {requests: 1}}, pro: {}}
 services:
   app: {hosts: ["*.app.test"], domains: {shared: {}, private: {tenant_range: "9000"}}}
 `

@@ -57,7 +57,7 @@ type routedSite struct {
 	t       *testing.T
 	ports   map[string]int // by listener
 	members map[string]*harness.TestMember
-	client  http.Client
+	client  *http.Client // of an operator
 }
 
 const tenantsFile = "name,id,active\nt1,1,true\nt2,2,true\nt3,3,true\nt7,7,true\nt20,20,true\noff,50,false\n"
@@ -107,10 +107,13 @@ func (s *routedSite) explainNow(q question) explanation {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	if s.client == nil {
+		s.client = s.Operator()
+	}
 	var res *http.Response
 	var text []byte
 	harness.Eventually(s.t, "the admin API takes the question", func() bool { // it accepts 200 requests per second
-		if res, err = s.client.Post("http://"+s.Admin+"/api/v1/explain", "application/json", bytes.NewReader(body)); err != nil {
+		if res, err = s.client.Post("http://jetway/api/v1/explain", "application/json", bytes.NewReader(body)); err != nil {
 			s.t.Fatal(err)
 		}
 		text, err = io.ReadAll(res.Body)

@@ -77,7 +77,7 @@ func directories() map[string]func(t *testing.T) directory {
 				b.WriteFile(t, "api-keys.csv", keys+"acme,"+hashOf(key)+"\n")
 				b.must(t, "tenants import new.csv")
 			}
-			return directory{config: "store: true", ids: [2]string{"7", "8"}, fill: func(b *balancer) { take(b, "other,1\nacme,7,small,"+host+"\n", "old") },
+			return directory{config: "store: true", ids: [2]string{"7", "8"}, fill: func(b *balancer) { take(b, "other,1,basic\nacme,7,small,"+host+"\n", "old") },
 				add: func(b *balancer) { take(b, "acme,8,small\n", "new") }}
 		},
 		"YAML without IDs": func(t *testing.T) directory {
@@ -147,8 +147,9 @@ tenants:
   directory: {max_shrink: 100%%, %[4]s}
   unknown: refuse
   identify: [{api_key: {}}, {host: "{tenant}.app.test"}]
-  plans: {small: {daily_quota: {requests: 3}}}
+  plans: {basic: {}, small: {daily_quota: {requests: 3}}}
 services:
+  defaults: {credential: optional}
   app: {hosts: ["*.app.test"], cache: true, health: {type: none}, affinity: {mode: learn}, domains: {a: {}, b: {tenant_range: none}}}
 `, b.http, member.Port, harness.StartRelay(t, harness.Loopback(member.Port)).Addr[len("127.0.0.1:"):], d.config, harness.Loopback(harness.FreePort(t))), options...)
 			if b.awaitReady(t); d.fill != nil {

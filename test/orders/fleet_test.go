@@ -133,7 +133,7 @@ func (f *fleet) config(b *balancer, members []string) string {
 	services := ""
 	for _, s := range [][2]string{{"app", ""}, {"shop", "shop"}, {"rel", "rel"}} {
 		services += fmt.Sprintf("  %s: {hosts: [\"*.%[1]s.test\"], cache: true, health: {type: none, slow_start: 0s}, identify: [{api_key: {header: X-Api-Key}}, {host: \"{tenant}.%[1]s.test\"}],\n"+
-			"    domains: {%[2]sa: {}, %[2]sb: {tenant_range: none}, %[2]sc: {tenant_range: none}}}\n", s[0], s[1])
+			"    credential: optional, domains: {%[2]sa: {}, %[2]sb: {tenant_range: none}, %[2]sc: {tenant_range: none}}}\n", s[0], s[1])
 	}
 	return fmt.Sprintf(`loadbalancer:
   name: %s

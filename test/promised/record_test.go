@@ -31,7 +31,7 @@ const sampleConfig = `loadbalancer:
     - {name: cloud, command: [echo, '[{"id": "e1", "domain": "signed", "host": "127.0.0.1", "http": %[5]d, "weight": 3, "zone": "a", "port_mapping": {"8281": 9768}}]']}
 tenants:
   directory: %[7]s
-  plans: {gold: {tenant_rate: 100}}
+  plans: {gold: {tenant_rate: 100}, basic: {}}
 services:
   shop: {hosts: [shop.test], domains: {shop: {}, jet: {tenant_range: "42"}}}
   learn: {hosts: ["*.learn.test"], affinity: {mode: learn, timeout: 1h}, domains: {learn: {}}}
@@ -96,7 +96,7 @@ func TestRecord(t *testing.T) {
 	}
 	write("loadbalancer.conf", fmt.Sprintf(sampleConfig, harness.FreePort(t), port, https, pool, app("w1"), app("w2"), directory, delay))
 	for _, args := range []string{"keygen gossip --out gossip.key", "keygen gossip --out rotated.key", "keygen domain --out domain.key",
-		"tenants add acme.com --plan gold", "tenants add jet.com --id 42", "tenants add off.com --inactive", "tenants add gone.com", "tenants remove gone.com"} {
+		"tenants add acme.com --plan gold", "tenants add jet.com --id 42 --plan basic", "tenants add off.com --inactive --plan basic", "tenants add gone.com --plan basic", "tenants remove gone.com"} {
 		run(args)
 	}
 	const member = " --domain signed --node n1 --host 127.0.0.1 --http 9763"
@@ -112,7 +112,7 @@ func TestRecord(t *testing.T) {
 		await("certificates", "valid")
 	}
 	if !isFirst && release != "0.2.0" {
-		for _, args := range []string{"tenants add cut.com --id 50", "tenants add held.com", "reload", "move cut.com --to jet --cutover -- true", "tenants state cut.com suspended --service learn --status 402",
+		for _, args := range []string{"tenants add cut.com --id 50 --plan basic", "tenants add held.com --plan basic", "reload", "move cut.com --to jet --cutover -- true", "tenants state cut.com suspended --service learn --status 402",
 			"tenants pause held.com", "maintenance on signed --message Soon. --allow-from 10.0.0.0/8", "release start next --to next2 --percent 10 --tenants acme.com", "weight learn/w2 7",
 			"tenants key revoke " + strings.Repeat("ab", 32)} {
 			run(args)

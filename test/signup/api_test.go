@@ -194,7 +194,7 @@ func TestRefusalsAndRepeats(t *testing.T) {
 	for i := range 7 {
 		b.must(t, "POST", "/tenants", fmt.Sprintf(`{"name": "t%d", "plan": %q, "state": %q}`, i, []string{"gold", ""}[i%2], []string{"suspended", "active", "active"}[i%3]))
 	}
-	for query, want := range map[string]string{"": "acme t0 t1 t2 t3 t4 t5 t6 vip", "plan=gold": "t0 t2 t4 t6", "plan=listed": "vip", "plan=": "acme t1 t3 t5",
+	for query, want := range map[string]string{"": "acme t0 t1 t2 t3 t4 t5 t6 vip", "plan=gold": "t0 t2 t4 t6", "plan=listed": "vip", "plan=basic": "acme t1 t3 t5", "plan=": "",
 		"state=suspended&plan=gold": "t0 t6", "search=M": "acme", "search=SHOP.ex": "acme", "search=shop.other": "",
 		"id=7": "vip", "domain=private": "", "domain=shared&search=t6": "t6"} {
 		var names []string

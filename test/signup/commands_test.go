@@ -108,7 +108,10 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 	contains(t, other.mustRun(t, "tenants", "import", filepath.Join(b.Dir, "out/tenants.csv")), "0 new, 0 changed")
 	b.StartAgain(t)
 	settle(t, b)
-	if got, want := other.must(t, "GET", "/stored-tenants", "").text, b.must(t, "GET", "/stored-tenants", "").text; !strings.HasSuffix(want, got[strings.Index(got, `"tenants"`):]) {
+	// The tenants without a plan are new at the other one, so they have its default plan.
+	got, want := other.must(t, "GET", "/stored-tenants", "").text, b.must(t, "GET", "/stored-tenants", "").text
+	withoutDefault := strings.ReplaceAll(got, ",\n      \"plan\": \"basic\"", "")
+	if strings.Count(got, `"basic"`) != 3 || !strings.HasSuffix(want, withoutDefault[strings.Index(got, `"tenants"`):]) {
 		t.Errorf("the copy has %s, and not %s", got, want)
 	}
 	contains(t, other.must(t, "GET", "/stored-tenants", "").text, fmt.Sprintf("%016x/951/", tenant.HashName("new")), fmt.Sprintf("%016x/952/", tenant.HashName("brief")))

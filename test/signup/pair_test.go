@@ -51,6 +51,10 @@ func start(t testing.TB, count int, o options) (all []*balancer) {
 	if o.directory == "" {
 		o.directory = "store: true"
 	}
+	defaultPlan := "default_plan: basic"
+	if strings.Contains(o.directory, "yaml") || strings.Contains(o.directory, "http:") { // Jetway adds no tenants there
+		defaultPlan = ""
+	}
 	for i := range count {
 		b, standby := &balancer{name: fmt.Sprint("lb", i+1), http: address()}, ""
 		if count > 1 {
@@ -69,10 +73,12 @@ tenants:
   directory: {%s}
   identify: [{api_key: {header: X-Api-Key}}, {host: "{tenant}.app.test"}]
   unknown: refuse
-  plans: {gold: {}, small: {daily_quota: {requests: 5}}, listed: {tenants: [vip]}}
+  %s
+  plans: {basic: {}, gold: {}, small: {daily_quota: {requests: 5}}, listed: {tenants: [vip]}}
 services:
+  defaults: {credential: optional}
   app: {hosts: ["*.app.test"], health: {type: none, slow_start: 0s}, domains: {shared: {}, private: {tenant_range: "900-999"}}}
-`, b.name, b.http, address(), strings.Join(members, ", "), standby, o.top, o.directory)
+`, b.name, b.http, address(), strings.Join(members, ", "), standby, o.top, o.directory, defaultPlan)
 		b.Jetway = harness.Start(t, b.conf, append(o.files, harness.Unready(), harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"))...)
 		b.operator, b.client = b.Operator(), &http.Client{Timeout: harness.ClientTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 16}}
 		b.operator.Transport.(*http.Transport).MaxIdleConnsPerHost = 16

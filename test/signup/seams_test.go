@@ -145,8 +145,11 @@ func TestRollbackKeepsMaintenanceOfRenamedService(t *testing.T) {
 func TestMissingPlanOfStoredTenantsWarns(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
-	b := start(t, 1, options{files: []harness.Option{harness.WithFile("t.csv", "name,plan\nacme,tin\nbolt,gold\n")}})[0]
-	b.mustRun(t, "tenants", "import", "t.csv")
+	file := harness.WithFile("tenants.csv", "name,id,plan\nacme,1,tin\nbolt,2,gold\n")
+	b := start(t, 1, options{directory: inFile, files: []harness.Option{file}})[0]
+	b.mustRun(t, "tenants", "import", "--store", "tenants.csv")
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, inFile, "store: true", 1))
+	b.mustRun(t, "reload")
 	contains(t, b.must(t, "GET", "/overview", "").text, "so its 1 stored tenants get the limits")
 	b.mustRun(t, "tenants", "set", "acme", "--plan", "gold")
 	if text := b.must(t, "GET", "/overview", "").text; strings.Contains(text, "no plan is called") {

@@ -152,20 +152,20 @@ func TestApplyWithoutOthers(t *testing.T) {
 	b := startWithFile(t, 1, "acme")[0]
 	apply := func(tenants string) string {
 		b.WriteFile(t, "new/loadbalancer.conf", b.conf)
-		b.WriteFile(t, "new/tenants.csv", "name,id\nacme,1\nbolt,2\n"+tenants)
+		b.WriteFile(t, "new/tenants.csv", "name,id,plan\nacme,1,\nbolt,2,\n"+tenants)
 		b.WriteFile(t, "new/api-keys.csv", keysOf("acme"))
 		_, err := b.run(t, "apply", "-c", "new/loadbalancer.conf")
 		return fmt.Sprint(err)
 	}
 	b.mustRun(t, "tenants", "remove", "core")
-	contains(t, apply("core,3\n"), "tenants remove core")
+	contains(t, apply("core,3,\n"), "tenants remove core")
 	b.mustRun(t, "tenants", "add", "core", "--id", "4")
-	contains(t, apply("core,3\n"), "tenants remove core")
-	contains(t, apply("core,4\ndora,5\n"), "<nil>")
+	contains(t, apply("core,3,\n"), "tenants remove core")
+	contains(t, apply("core,4,basic\ndora,5,\n"), "<nil>")
 	key := strings.TrimSpace(b.mustRun(t, "tenants", "key", "add", "bolt"))
-	contains(t, apply("core,4\n"), "tenants key add bolt")
+	contains(t, apply("core,4,basic\n"), "tenants key add bolt")
 	b.mustRun(t, "tenants", "key", "revoke", fmt.Sprintf("%x", sha256.Sum256([]byte(key))))
-	contains(t, apply("core,4\n"), "<nil>")
+	contains(t, apply("core,4,basic\n"), "<nil>")
 }
 
 // TestSecondJetwayLacksStore: without the folder, it would serve suspended tenants.

@@ -43,7 +43,7 @@ func TestCrawler(t *testing.T) {
 	public, private, _ := ed25519.GenerateKey(nil)
 	b64 := base64.RawURLEncoding.EncodeToString
 	signed := b64([]byte(`{"alg":"EdDSA"}`)) + "." + b64(fmt.Appendf(nil, `{"iss":"app","aud":"api","org":"t100","sub":"ann","exp":%d}`, time.Now().Add(time.Hour).Unix()))
-	r, _ := startScene(t, floodScene{keys: "member_capacity: 8", identify: "{jwt: {issuer: app, audience: api, claim: org, keys_file: keys.json}}", light: true},
+	r, _ := startScene(t, floodScene{keys: "member_capacity: 8\n    credential: optional", identify: "{jwt: {issuer: app, audience: api, claim: org, keys_file: keys.json}}", light: true},
 		testMembers(t, 1, 8), harness.WithFile("keys.json", `{"keys":[{"kty":"OKP","crv":"Ed25519","x":"`+b64(public)+`"}]}`))
 	time.Sleep(3 * time.Second)
 	began := time.Now()

@@ -78,7 +78,8 @@ func (t *topology) printAPICommands(out io.Writer) {
 	fmt.Fprintf(out, "  %s'   # the API without a credential: 401\n", curl)
 	fmt.Fprintf(out, "  %s' -H @%s   # with a token of %s\n", curl, token, jetTenant)
 	fmt.Fprintf(out, "  %s[1-9]' -H @%s   # with a key of %s, which may send %d requests per second\n", curl, key, sharedTenant, apiRate)
-	fmt.Fprintf(out, "  %s explain GET http://%s/ -H @%s --admin %s:%d   # each check of the token\n", t.command(), apiHost, token, loopback, b.Admin)
+	fmt.Fprintf(out, "  %s explain GET http://%s/ -H @%s -c %s   # each check of the token\n",
+		t.command(), apiHost, token, t.confPath(b))
 	fmt.Fprintf(out, "  %s tenants key revoke %.12s -c %s   # the key ends on both load balancers\n", t.command(), t.api.keyHash(), t.confPath(b))
 }
 

@@ -45,7 +45,7 @@ tenants:
   identify: [{api_key: {header: X-Api-Key}}]
   plans: {trial: {monthly_quota: {requests: %d}}}
 services:
-  api: {hosts: [` + apiHost + `], credential: required, domains: {api: {}}}
+  api: {hosts: [` + apiHost + `], domains: {api: {}}}
 `
 )
 

@@ -307,7 +307,8 @@ func (t *topology) printCurl(out io.Writer, ps *processes) {
 			elasticHost, loopback, b.HTTP)
 	}
 	line("the second load balancer", t.balancers[1].HTTP, workerHost, "/")
-	fmt.Fprintf(out, "  %s explain GET http://%s/t/%s/ --admin %s:%d   # why the request goes there\n", t.command(), workerHost, jetTenant, loopback, b.Admin)
+	fmt.Fprintf(out, "  %s explain GET http://%s/t/%s/ -c %s   # why the request goes there\n",
+		t.command(), workerHost, jetTenant, t.confPath(b))
 	t.printAPICommands(out)
 	m := &t.members[0]
 	fmt.Fprintf(out, "  kill -9 %d %d   # kill %s and its agent: the others take over\n\n", ps.pid(m.name), ps.pid(m.agentName()), m.name)

@@ -44,11 +44,12 @@ files: []
 secret: ""
 
 # Orders, revoked keys, certificates and bills outlive a rolling restart. With one of the
-# next two values, they also outlive the end of all pods.
+# next two values, they also outlive the end of all pods. With stored tenants, API keys or
+# quotas, you must set persistence.enabled or database.secret.
 
 # A volume for each load balancer, in a StatefulSet
 persistence:
-  enabled: false
+  #enabled: true                            # false: you accept the loss
   size: 2Gi
   storageClass: ""                          # empty: the default one
 

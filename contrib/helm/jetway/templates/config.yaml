@@ -1,4 +1,17 @@
 {{- $config := include "jetway.config" . | fromYaml }}
+{{- /* What Jetway must not forget, as in Config.NeedsState. */}}
+{{- $tenants := $config.tenants | default dict }}
+{{- $directory := $tenants.directory | default dict }}
+{{- $needsState := or (not (has (toString $directory.store | lower) (list "<nil>" "false" "no" "off"))) $directory.settings_column }}
+{{- range $tenants.plans }}
+{{- if or (.).daily_quota (.).monthly_quota (.).minute_quota }}{{ $needsState = true }}{{ end }}
+{{- end }}
+{{- range append (values ($config.services | default dict)) $tenants }}
+{{- if contains `"api_key":` (toJson (.).identify) }}{{ $needsState = true }}{{ end }}
+{{- end }}
+{{- if and $needsState (not $config.store) (not (kindIs "bool" (.Values.persistence).enabled)) }}
+{{- fail "with stored tenants, API keys or quotas, the state must outlive the pods: set persistence.enabled to true, or database.secret; to accept that tenants, revocations and bills are lost when all pods end, set persistence.enabled to false" }}
+{{- end }}
 {{- if .Values.serviceMonitor.enabled }}
 {{- $admin := dict "address" "0.0.0.0:9280" "tls" (dict "cert_file" "admin.crt" "key_file" "admin.key") "token_file" "admin.tokens" }}
 {{- $_ := mergeOverwrite $config.loadbalancer (dict "admin" $admin) }}
