@@ -4,6 +4,7 @@ import "slices"
 
 // Most members go on with a request whose connection was closed, and nothing tells when they are done. If its place went
 // to the next request, a tenant with impatient clients would get all workers. So the place stays in use for an estimated time.
+// An incomplete upload keeps no place. A new process, after a crash or an upgrade, knows nothing of these requests.
 
 const (
 	// If no such request has ended, it is taken to last guessTimes as long as its client has waited, but at most guessMax seconds.

@@ -114,7 +114,8 @@ func (c *Cluster) Report(now int64) (t Tenants) {
 	return t
 }
 
-// Add applies the report of a peer.
+// Add applies the report of a peer. With three or more peers, the first requests of work can pass before it is known
+// here that the cluster is shared, if the only other tenant uses another peer.
 func (c *Cluster) Add(t Tenants, now int64) {
 	if t.Recent != nil {
 		c.atPeer.Store(*t.Recent)

@@ -14,6 +14,10 @@ import (
 //  3. Suspects that could be idle are tried, see tries.go.
 //  4. If small tenants get no responses, those that have most of the long requests work. If the responses come although
 //     none of these has ended, the member has only stalled.
+//
+// These rules can be misled. Work seems idle if the given size is too small. Work that grows slowly can go unnoticed,
+// and so can work that comes through one load balancer while the short requests come through another. If work begins
+// at several load balancers, all its first requests pass. Beside idle requests, pages of a second or more seem to work.
 const (
 	// doubtMax is for how many seconds a tenant is in doubt before it is tried in any case.
 	doubtMax = 25.0
