@@ -26,6 +26,9 @@ func (s *Server) OpenAPIDocument() map[string]any {
 	d := &schemaCollector{schemas: map[string]any{}, names: map[reflect.Type]string{}}
 	paths := map[string]any{}
 	for _, r := range s.ops {
+		if r.Path == pprofPath { // it depends on the configuration
+			continue
+		}
 		entry, _ := paths[r.Path].(map[string]any)
 		if entry == nil {
 			entry = map[string]any{}

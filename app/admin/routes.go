@@ -16,10 +16,17 @@ import (
 
 // This file makes an HTTP route of each order.Op.
 
+// Ops returns the routes that this package has besides those of order.Kinds. They are descriptions, and cannot run.
+func Ops() []*order.Op { return new(Server).ownOps() }
+
+func (s *Server) ownOps() []*order.Op {
+	return slices.Concat(s.processOps(), s.stateOps(), s.tenantOps(), s.standbyOps(), s.applyOps(), s.sessionOps(),
+		s.gossipOps(), s.trafficOps(), s.figureOps(), s.loginOps(), s.certificateOps())
+}
+
 // handler returns the handler for all routes.
 func (s *Server) handler() (http.Handler, error) {
-	s.ops = slices.Concat(s.processOps(), s.stateOps(), s.tenantOps(), s.standbyOps(), s.applyOps(), s.sessionOps(),
-		s.gossipOps(), s.trafficOps(), s.deps.Orders.Ops(), s.figureOps(), s.loginOps(), s.certificateOps())
+	s.ops = append(s.ownOps(), s.deps.Orders.Ops()...)
 	s.mux, s.opsByPath = http.NewServeMux(), map[string]map[string]*order.Op{}
 	for _, op := range s.ops {
 		if s.opsByPath[op.Path] == nil {

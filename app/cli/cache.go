@@ -3,9 +3,8 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
 	"maps"
-	"net/http"
-	"net/url"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -15,8 +14,7 @@ import (
 )
 
 // cacheCommand returns the command "cache".
-func cacheCommand() *cobra.Command {
-	var output outputFormat
+func (a api) cacheCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "cache",
 		Short: "Show the use of the cache, or purge it",
@@ -24,27 +22,19 @@ func cacheCommand() *cobra.Command {
 requests since its start.`,
 		Example: `  jetway cache
   jetway cache purge --tenant acme`,
-		Args: noArguments,
 	}
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		var v admin.CacheView
-		return cl.callAndPrint(c, output, http.MethodGet, "/api/v1/cache", &v, func() error {
-			fmt.Fprintf(c.OutOrStdout(), "%d responses in %.1f of %.1f MiB; %d were removed to make room\n", v.Entries, float64(v.UsedBytes)/(1<<20), float64(v.SizeBytes)/(1<<20), v.Evictions)
-			for _, result := range slices.Sorted(maps.Keys(v.Requests)) {
-				fmt.Fprintf(c.OutOrStdout(), "  %-12s %d\n", printable(result), v.Requests[result])
-			}
-			return nil
-		})
-	}
-	c.AddCommand(purgeCommand())
-	return c
+	c.AddCommand(a.purgeCommand())
+	return a.generate(c, call[admin.CacheView]{Route: "GET /cache", Print: func(w io.Writer, v *admin.CacheView) error {
+		fmt.Fprintf(w, "%d responses in %.1f of %.1f MiB; %d were removed to make room\n",
+			v.Entries, float64(v.UsedBytes)/(1<<20), float64(v.SizeBytes)/(1<<20), v.Evictions)
+		for _, result := range slices.Sorted(maps.Keys(v.Requests)) {
+			fmt.Fprintf(w, "  %-12s %d\n", printable(result), v.Requests[result])
+		}
+		return nil
+	}})
 }
 
-func purgeCommand() *cobra.Command {
-	var output outputFormat
-	var all bool
+func (a api) purgeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "purge",
 		Short: "Remove responses from the cache, on all peers and sites",
@@ -55,37 +45,22 @@ it lacks the path of the target.`,
   jetway cache purge --host shop.example.com --prefix /static/
   jetway cache purge --all`,
 	}
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	conditions := map[string]*string{
-		"tenant": c.Flags().String("tenant", "", "only those of the tenant with this `name`"),
-		"host":   c.Flags().String("host", "", "only those of this host `name`"),
-		"prefix": c.Flags().String("prefix", "", "only those whose `path` begins like this"),
-	}
-	c.Flags().BoolVar(&all, "all", false, "all responses")
-	q := url.Values{}
 	c.Args = func(c *cobra.Command, args []string) error {
-		for name, value := range conditions {
-			if *value != "" {
-				q.Set(name, *value)
-			} else if c.Flags().Changed(name) { // a variable of a script can be empty
+		conditions := []string{"tenant", "host", "prefix"}
+		given := queryOf(c, conditions...)
+		for _, name := range conditions {
+			if c.Flags().Changed(name) && !given.Has(name) { // a variable of a script can be empty
 				return fmt.Errorf("--%s is empty", name)
 			}
 		}
-		if len(args) > 0 || all == (len(q) > 0) {
+		if all, _ := c.Flags().GetBool("all"); len(args) > 0 || all == (len(given) > 0) {
 			return errors.New("expected --tenant, --host or --prefix, or else --all")
 		}
 		return nil
 	}
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		if all {
-			q.Set("all", "true")
-		}
-		var v order.PurgeResult
-		return cl.callAndPrint(c, output, http.MethodPost, withQuery("/api/v1/cache/purge", q), &v, func() error {
-			fmt.Fprintf(c.OutOrStdout(), "purged; this load balancer had %d such responses\n", v.Removed)
+	return a.generate(c, call[order.PurgeResult]{Route: "POST /cache/purge",
+		Print: func(w io.Writer, v *order.PurgeResult) error {
+			fmt.Fprintf(w, "purged; this load balancer had %d such responses\n", v.Removed)
 			return nil
-		})
-	}
-	return c
+		}})
 }

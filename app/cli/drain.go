@@ -8,7 +8,7 @@ import (
 )
 
 // drainCommand returns the command "drain", or "undrain".
-func drainCommand(drain bool) *cobra.Command {
+func (a api) drainCommand(drain bool) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "drain MEMBER...",
 		Short: "Take members out of service without breaking sessions",
@@ -46,7 +46,7 @@ drained, as does one whose zone is drained.`
 		}
 		return nil
 	}
-	return memberActionCommand(c, verb, allArgs, nil)
+	return a.memberActionCommand(c, verb, allArgs)
 }
 
 func requireMembers(_ *cobra.Command, args []string) error {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,36 +13,32 @@ import (
 	"github.com/spf13/cobra"
 
 	"jetway/app/admin"
+	"jetway/app/order"
 	"jetway/app/usage"
 )
 
 // withRanking completes "tenants top" for n tenants. With its flags, it shows the figures of the last hour, and
 // without them it calls printBusiest.
-func withRanking(c *cobra.Command, n *int, printBusiest func(*cobra.Command, *admin.TenantsOverview) error) *cobra.Command {
-	var output outputFormat
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	var by, service string
-	var minutes int
-	c.Flags().StringVar(&by, "by", "", "show the figures of the last hour, which also have the refusals by quotas, states and allow_from, in this `order`: "+admin.RankOrders)
+func (a api) withRanking(c *cobra.Command, n *int, printBusiest func(io.Writer, *admin.TenantsOverview) error) *cobra.Command {
+	busiest, ranking := a.op("GET /tenants"), a.op("GET /figures")
+	caller := newCaller(c, &order.Op{}, "top")
+	by := c.Flags().String("by", "", "show the figures of the last hour, which also have the refusals by quotas, "+
+		"states and allow_from, in this `order`: "+admin.RankOrders)
 	orders := strings.Split(strings.Replace(admin.RankOrders, " or", ",", 1), ", ")
 	completeWith(c, "by", orders...)
-	c.Flags().IntVar(&minutes, "minutes", 60, "with --by: how many `minutes` back")
-	c.Flags().StringVar(&service, "service", "", "with --by: only this `service`")
+	c.Flags().Int("minutes", 60, "with --by: how many `minutes` back")
+	c.Flags().String("service", "", "with --by: only this `service`")
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		top := []string{strconv.Itoa(*n)}
 		if !slices.ContainsFunc([]string{"by", "minutes", "service"}, c.Flags().Changed) {
 			var v admin.TenantsOverview
-			return cl.callAndPrint(c, output, "GET", fmt.Sprintf("/api/v1/tenants?top=%d", *n), &v, func() error { return printBusiest(c, &v) })
+			return caller.send(busiest, top, &v, func(w io.Writer) error { return printBusiest(w, &v) })
 		}
-		if by != "" && !slices.Contains(orders, by) {
-			return &usageError{fmt.Errorf("--by is %q, expected %s", by, admin.RankOrders), c.CommandPath()}
-		}
-		q := url.Values{"by": {cmp.Or(by, "requests")}, "top": {strconv.Itoa(*n)}, "minutes": {strconv.Itoa(minutes)}}
-		if service != "" {
-			q.Set("service", service)
+		if *by != "" && !slices.Contains(orders, *by) {
+			return &usageError{fmt.Errorf("--by is %q, expected %s", *by, admin.RankOrders), c.CommandPath()}
 		}
 		var v admin.TenantRanking
-		return cl.callAndPrint(c, output, "GET", withQuery("/api/v1/figures", q), &v, func() error { return printRanking(c.OutOrStdout(), &v) })
+		return caller.send(ranking, top, &v, func(w io.Writer) error { return printRanking(w, &v) })
 	}
 	return c
 }
@@ -223,8 +218,8 @@ func (c amountColumns) appendTo(cells []any, a *usage.Amounts) []any {
 	return cells
 }
 
-func tenantsAdvise() *cobra.Command {
-	return withGetRequest(&cobra.Command{
+func (a api) tenantsAdvise() *cobra.Command {
+	return a.generate(&cobra.Command{
 		Use:   "advise",
 		Short: "Show who uses how much of each domain, and which moves would help",
 		Long: `Shows which tenants use how much of which domain, by their time at members in the
@@ -232,9 +227,7 @@ last hour. It prints the "move" commands that would even out the load of the
 members, or give a tenant its own domain. It changes nothing. If the empty domain
 has too few members for the busiest tenant, it moves the others there instead.`,
 		Example: "  jetway tenants advise",
-		Args:    noArguments,
-	}, fixedPath("/api/v1/advice"), func(c *cobra.Command, v *admin.Advice) error {
-		w := c.OutOrStdout()
+	}, call[admin.Advice]{Route: "GET /advice", Print: func(w io.Writer, v *admin.Advice) error {
 		printMissing(w, v.Missing)
 		if len(v.Services) == 0 {
 			fmt.Fprintln(w, "no member has served a tenant in the last hour")
@@ -248,7 +241,7 @@ has too few members for the busiest tenant, it moves the others there instead.`,
 			}
 		}
 		return nil
-	})
+	}})
 }
 
 func printAdvice(w io.Writer, s *admin.ServiceAdvice) error {

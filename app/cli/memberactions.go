@@ -2,12 +2,10 @@ package cli
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,48 +17,21 @@ import (
 	"jetway/app/daemon"
 	"jetway/app/order"
 	"jetway/balancer"
-	"jetway/internal/command"
 )
 
-// escapePathSegment converts a name into one segment of a URL path.
-func escapePathSegment(name string) string {
-	if strings.Trim(name, ".") == "" { // . and .. have a special meaning in a path
-		return strings.ReplaceAll(name, ".", "%2E")
-	}
-	return url.PathEscape(name)
-}
-
-// withQuery appends a query to a path; q can be empty.
-func withQuery(path string, q url.Values) string {
-	if len(q) == 0 {
-		return path
-	}
-	return path + "?" + q.Encode()
-}
-
-// memberActionCommand makes c send verb to the API for each member. members
-// returns their IDs, query the parameters.
-func memberActionCommand(c *cobra.Command, verb string, members func(args []string) []string, query func(args []string) url.Values) *cobra.Command {
-	var output outputFormat
-	var dry bool
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	c.Flags().BoolVar(&dry, "dry-run", false, "show the members that would change, and change nothing")
+// memberActionCommand makes c call the route of verb for each member, and warn if that leaves a domain without one.
+// members returns their IDs. more are the parameters that the arguments after the first one give.
+func (a api) memberActionCommand(c *cobra.Command, verb string, members func(args []string) []string,
+	more ...string) *cobra.Command {
+	op := a.op("POST /members/{member}/" + verb)
+	caller := newCaller(c, op, append([]string{"member"}, more...)...)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		q := url.Values{}
-		if query != nil {
-			q = query(args)
-		}
-		if dry {
-			q.Set("dry_run", "1")
-		}
 		var domains []string
 		var notPrinted error
-		kind, ids := "members", members(args)
+		op, ids := op, members(args)
 		if zone, _ := c.Flags().GetString("zone"); zone != "" {
-			kind, ids = "zones", []string{zone}
+			op, ids, caller.args = a.op("POST /zones/{zone}/"+verb), []string{zone}, []string{"zone"}
 		}
-		command.SurviveClosedPipes()
 		for _, id := range ids {
 			if domain, path, isSocket := strings.Cut(id, balancer.SocketPrefix+"/"); isSocket { // as in the configuration
 				id = domain + balancer.SocketHost(path)
@@ -68,8 +39,8 @@ func memberActionCommand(c *cobra.Command, verb string, members func(args []stri
 				id = strings.TrimSuffix(address, "/")
 			}
 			var v order.MembersResponse
-			err := cl.callAndPrint(c, output, http.MethodPost, withQuery("/api/v1/"+kind+"/"+escapePathSegment(id)+"/"+verb, q), &v, func() error {
-				printChange(c.OutOrStdout(), &v)
+			err := caller.send(op, append([]string{id}, args[len(args)-len(more):]...), &v, func(w io.Writer) error {
+				printChange(w, &v)
 				return nil
 			})
 			if err != nil && v.Members == nil { // else only the output has failed
@@ -80,8 +51,8 @@ func memberActionCommand(c *cobra.Command, verb string, members func(args []stri
 				domains = append(domains, m.Domain)
 			}
 		}
-		if output != outputJSON && !dry && len(domains) > 0 {
-			cl.warnIfEmpty(c, domains)
+		if dry, _ := c.Flags().GetBool("dry-run"); caller.output != outputJSON && !dry && len(domains) > 0 {
+			caller.warnIfEmpty(c, domains)
 		}
 		return notPrinted
 	}
@@ -122,7 +93,7 @@ func printChange(w io.Writer, v *order.MembersResponse) {
 
 func allArgs(args []string) []string { return args }
 
-func weightCommand() *cobra.Command {
+func (a api) weightCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "weight MEMBER WEIGHT",
 		Short: "Change a member's share of the load",
@@ -140,12 +111,10 @@ and it survives a restart.`,
 			return nil
 		},
 	}
-	return memberActionCommand(c, "weight", func(args []string) []string { return args[:1] },
-		func(args []string) url.Values { return url.Values{"weight": {args[1]}} })
+	return a.memberActionCommand(c, "weight", func(args []string) []string { return args[:1] }, "weight")
 }
 
-func ejectCommand() *cobra.Command {
-	var span time.Duration
+func (a api) ejectCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "eject MEMBER...",
 		Short: "Stop using members for a limited time",
@@ -158,23 +127,21 @@ A restart ends it, and so can a change of the addresses of a host name.`,
 		Example: "  jetway eject w1 --for 10m",
 		Args:    requireMembers,
 	}
-	c.Flags().DurationVar(&span, "for", 5*time.Minute, "`time` until Jetway uses them again, at most 24h")
-	return memberActionCommand(c, "eject", allArgs, func([]string) url.Values { return url.Values{"for": {span.String()}} })
+	return a.memberActionCommand(c, "eject", allArgs)
 }
 
-func restoreCommand() *cobra.Command {
-	return memberActionCommand(&cobra.Command{
+func (a api) restoreCommand() *cobra.Command {
+	return a.memberActionCommand(&cobra.Command{
 		Use:   "restore MEMBER...",
 		Short: "End the ejection of members",
 		Long: `Ends the ejection of members, whether Jetway or an operator has ejected them.
 Drained members stay drained.`,
 		Example: "  jetway restore w1",
 		Args:    requireMembers,
-	}, "restore", allArgs, nil)
+	}, "restore", allArgs)
 }
 
-func scaleCommand() *cobra.Command {
-	var release bool
+func (a api) scaleCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "scale DOMAIN[/SUB-DOMAIN] [SIZE]",
 		Short: "Show or set the size of a domain",
@@ -184,7 +151,8 @@ domains and the last decisions.
 
 A peer that starts alone with a new folder lacks this size, and can stop members.`,
 		Example: "  jetway scale\n  jetway scale as.shared.domain 4\n  jetway scale as.shared.domain/mgt --release",
-		Args: func(_ *cobra.Command, args []string) error {
+		Args: func(c *cobra.Command, args []string) error {
+			release, _ := c.Flags().GetBool("release")
 			if len(args) > 2 || release && len(args) != 1 {
 				return errors.New("expected a domain and a size, or a domain and --release")
 			}
@@ -202,30 +170,20 @@ A peer that starts alone with a new folder lacks this size, and can stop members
 			return nil
 		},
 	}
-	var output outputFormat
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	c.Flags().BoolVar(&release, "release", false, "switch autoscaling on again")
-	c.RunE = func(c *cobra.Command, args []string) error {
+	list, scale := a.op("GET /autoscale"), a.op("POST /domains/{domain}/{sub_domain}/scale")
+	caller := newCaller(c, scale, "domain", "sub_domain", "size")
+	c.RunE = func(_ *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			var v admin.AutoscaleList
-			return cl.callAndPrint(c, output, http.MethodGet, "/api/v1/autoscale", &v, func() error { return printScaling(c.OutOrStdout(), &v) })
+			return caller.send(list, nil, &v, func(w io.Writer) error { return printScaling(w, &v) })
 		}
-		domain, sub, both := strings.Cut(args[0], "/")
-		if !both {
-			sub = "worker"
+		domain, sub, _ := strings.Cut(args[0], "/")
+		sub, done := cmp.Or(sub, "worker"), "autoscaling is on again"
+		if len(args) == 2 {
+			done = "size set to " + args[1] + "; autoscaling is off until --release"
 		}
-		q := url.Values{"release": {"1"}}
-		if !release {
-			q = url.Values{"size": {args[1]}}
-		}
-		path := "/api/v1/domains/" + escapePathSegment(domain) + "/" + escapePathSegment(sub) + "/scale?" + q.Encode()
-		return cl.callAndPrint(c, output, http.MethodPost, path, &order.ScaleResponse{}, func() error {
-			if release {
-				fmt.Fprintf(c.OutOrStdout(), "%s/%s: autoscaling is on again\n", domain, sub)
-			} else {
-				fmt.Fprintf(c.OutOrStdout(), "%s/%s: size set to %s; autoscaling is off until --release\n", domain, sub, args[1])
-			}
+		return caller.send(scale, append([]string{domain, sub}, args[1:]...), &order.ScaleResponse{}, func(w io.Writer) error {
+			fmt.Fprintf(w, "%s/%s: %s\n", domain, sub, done)
 			return nil
 		})
 	}
@@ -255,7 +213,7 @@ func printScaling(w io.Writer, v *admin.AutoscaleList) error {
 	return t.flush()
 }
 
-func logLevelCommand() *cobra.Command {
+func (a api) logLevelCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "log-level [LEVEL]",
 		Short: "Show or change what a running Jetway logs",
@@ -273,28 +231,9 @@ restarts: debug, info, warn or error.`,
 			return nil
 		},
 	}
-	var output outputFormat
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	c.RunE = func(c *cobra.Command, args []string) error {
-		var v admin.LogLevel
-		method, body := http.MethodGet, any(nil)
-		if len(args) == 1 {
-			method, body = http.MethodPost, admin.LogLevel{Level: args[0]}
-		}
-		text, err := cl.callWithBody(c.Context(), method, "/api/v1/log-level", body)
-		if err != nil {
-			return err
-		}
-		if output == outputJSON {
-			_, err := c.OutOrStdout().Write(text)
-			return err
-		}
-		if err := json.Unmarshal(text, &v); err != nil {
-			return fmt.Errorf("invalid response from %s: %w", cl.baseURL, err)
-		}
-		fmt.Fprintln(c.OutOrStdout(), printable(v.Level))
-		return nil
-	}
-	return c
+	return a.generate(c, call[admin.LogLevel]{Route: "POST /log-level", Args: []string{"level"}, List: "GET /log-level",
+		Print: func(w io.Writer, v *admin.LogLevel) error {
+			fmt.Fprintln(w, printable(v.Level))
+			return nil
+		}})
 }

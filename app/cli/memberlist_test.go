@@ -1,9 +1,6 @@
 package cli
 
 import (
-	"io"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -45,19 +42,5 @@ func TestOverviewShowsOtherConfigurations(t *testing.T) {
 	err := printOverview(&out, &admin.Overview{ConfigVersion: "aa", PeersWithOtherConfig: []string{"lb3 has version bb (newer)"}}, time.Now())
 	if err != nil || !strings.Contains(out.String(), "DIFFERS: lb3 has version bb (newer)") {
 		t.Fatalf("%v:\n%s", err, out.String())
-	}
-}
-
-func TestDrainOfScalerIsNamed(t *testing.T) {
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, `{"orders": [{"kind": "drain", "subject": "web/a", "by": "autoscaling"}, {"kind": "drain", "subject": "web/b", "by": "ann"}]}`)
-	}))
-	defer s.Close()
-	a := admin.MemberView{Domain: "web", ID: "a", State: balancer.StateDraining, DrainedByOperator: true, Reason: "by an operator"}
-	members, c := []admin.MemberView{a, a}, membersCommand()
-	members[1].ID = "b"
-	c.SetContext(t.Context())
-	if (&client{baseURL: s.URL}).nameDrainsOfScaler(c, members); members[0].Reason != "by autoscaling" || members[1].Reason != a.Reason {
-		t.Errorf("%+v", members)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -15,11 +14,9 @@ import (
 )
 
 // moveCommand returns the command "move".
-func moveCommand() *cobra.Command {
-	var output outputFormat
-	var to, service, finish string
-	var stay time.Duration
-	var undo, dry, isCutover bool
+func (a api) moveCommand() *cobra.Command {
+	var finish string
+	var undo, isCutover bool
 	c := &cobra.Command{
 		Use:   "move [TENANT] [-- COMMAND...]",
 		Short: "Move a tenant to another domain without breaking its sessions",
@@ -56,6 +53,7 @@ Without a tenant, it shows the progress of all moves.`,
   jetway move acme.com --to acme --cutover -- ./copy-data.sh`,
 	}
 	c.Args = func(c *cobra.Command, args []string) error {
+		to, _ := c.Flags().GetString("to")
 		given := func(names ...string) bool { return slices.ContainsFunc(names, c.Flags().Changed) }
 		switch dash := c.ArgsLenAtDash(); {
 		case finish != "" && (len(args) != 1 || isCutover || given("to", "undo", "dry-run", "stay", "service")):
@@ -72,52 +70,37 @@ Without a tenant, it shows the progress of all moves.`,
 		}
 		return nil
 	}
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	c.Flags().StringVar(&to, "to", "", "the new `domain`")
-	c.Flags().StringVar(&service, "service", "", "move it only in this `service` (default: in all that have the domain)")
-	c.Flags().DurationVar(&stay, "stay", 24*time.Hour, "how long sessions may stay in the old domain")
+	list, move := a.op("GET /moves"), a.op("POST /tenants/{tenant}/move")
+	caller := newCaller(c, move, "tenant")
 	c.Flags().BoolVar(&undo, "undo", false, "reverse the last move, also one by --undo")
-	c.Flags().BoolVar(&dry, "dry-run", false, "show what would happen, and change nothing")
 	c.Flags().BoolVar(&isCutover, "cutover", false, "pause the tenant, run the command, and move all its requests at once")
 	c.Flags().StringVar(&finish, "finish", "", "finish the cutover with this `id`, whose command has succeeded")
-	c.Flags().Bool("force", false, "also if the new domain lacks a login or allow_from of the old one; with --cutover also if it lacks hosts, or if a move or the load balancers leave the old one in doubt")
+	c.Flags().Lookup("to").Usage = "the new `domain`"
+	c.Flags().Lookup("force").Usage += "; with --cutover also if it lacks hosts, or if a move or the load balancers " +
+		"leave the old one in doubt"
 	pauseFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if isCutover {
-			return (&cutover{c: c, cl: cl, output: output, tenant: args[0], to: to}).run(args[1:], dry)
-		}
-		if finish != "" {
-			o := &cutover{c: c, cl: cl, output: output, tenant: args[0], id: finish}
+		given, op := queryOf(c, "to", "service", "dry-run"), move
+		o := &cutover{c: c, cl: caller.client, output: caller.output, tenant: c.Flags().Arg(0), to: given.Get("to"), id: finish}
+		switch {
+		case isCutover:
+			return o.run(args[1:], given.Has("dry_run"))
+		case finish != "":
 			v, err := o.finish(func() {})
 			if err != nil {
 				return err
 			}
 			return o.print("has moved", &v)
-		}
-		method, path := http.MethodGet, "/api/v1/moves"
-		switch {
-		case len(args) == 0 && (to != "" || service != "" || undo):
+		case len(args) == 0 && (given.Has("to") || given.Has("service") || undo):
 			return errors.New("the tenant is missing; expected its name, such as acme.com")
-		case len(args) == 1 && (to == "") != undo:
+		case len(args) == 0:
+			op = list
+		case given.Has("to") == undo:
 			return errors.New("expected either --to DOMAIN or --undo")
-		case len(args) == 1:
-			q := queryOf(c, "force")
-			q.Set("stay", stay.String())
-			if to != "" {
-				q.Set("to", to)
-			}
-			if service != "" {
-				q.Set("service", service)
-			}
-			if dry {
-				q.Set("dry_run", "1")
-			}
-			method, path = http.MethodPost, withQuery("/api/v1/tenants/"+escapePathSegment(args[0])+"/move", q)
 		}
 		var v order.MoveList
-		return cl.callAndPrint(c, output, method, path, &v, func() error {
-			printMoves(c.OutOrStdout(), &v)
+		return caller.send(op, args, &v, func(w io.Writer) error {
+			printMoves(w, &v)
 			return nil
 		})
 	}

@@ -6,32 +6,12 @@ import (
 	"maps"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"jetway/app/order"
 )
-
-// queryOf returns those of the flags that are given, as parameters of the API.
-func queryOf(c *cobra.Command, names ...string) url.Values {
-	q := url.Values{}
-	c.Flags().Visit(func(f *pflag.Flag) {
-		value := f.Value.String()
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			value = strings.Join(list.GetSlice(), ",")
-		}
-		if f.Value.Type() == "bool" {
-			value = map[string]string{"true": "1"}[value]
-		}
-		if slices.Contains(names, f.Name) && value != "" {
-			q.Set(strings.ReplaceAll(f.Name, "-", "_"), value)
-		}
-	})
-	return q
-}
 
 func orderPath(name, verb string, q url.Values) string {
 	return withQuery("/api/v1/tenants/"+escapePathSegment(name)+"/"+verb, q)
@@ -48,28 +28,29 @@ func pauseFlags(c *cobra.Command) {
 	c.Flags().StringSlice("without", nil, "do not wait for the load balancer with this `name` or address, because it is down")
 }
 
-func tenantsOrders() *cobra.Command {
-	return withGetRequest(&cobra.Command{Use: "orders", Short: "Show the pauses, states and cutovers that operators have ordered",
+func (a api) tenantsOrders() *cobra.Command {
+	return a.generate(&cobra.Command{Use: "orders", Short: "Show the pauses, states and cutovers that operators have ordered",
 		Long:    "Shows the tenants that are paused, that have a state from \"jetway tenants state\",\nor whose cutover the configuration does not have yet. After a rename in an SQL or\nHTTP directory, only \"jetway orders --tenant NAME\" is sure to have the tenant.",
 		Example: "  jetway tenants orders", Args: noArguments,
-	}, fixedPath("/api/v1/orders"), func(c *cobra.Command, v *order.OrderList) error {
-		if v.Count == 0 {
-			fmt.Fprintln(c.OutOrStdout(), "no tenant is paused, has a state of an operator, or is placed by a cutover")
-		}
-		for _, t := range v.Tenants {
-			say := func(text string) { fmt.Fprintln(c.OutOrStdout(), printable(t.Tenant+"  "+text)) }
-			if t.Pause != nil {
-				say(pauseText(t.Pause))
+	}, call[order.OrderList]{Route: "GET /orders", Omits: []string{"top"},
+		Print: func(w io.Writer, v *order.OrderList) error {
+			if v.Count == 0 {
+				fmt.Fprintln(w, "no tenant is paused, has a state of an operator, or is placed by a cutover")
 			}
-			if len(t.States) > 0 {
-				say(order.StatesText(t.States))
+			for _, t := range v.Tenants {
+				say := func(text string) { fmt.Fprintln(w, printable(t.Tenant+"  "+text)) }
+				if t.Pause != nil {
+					say(pauseText(t.Pause))
+				}
+				if len(t.States) > 0 {
+					say(order.StatesText(t.States))
+				}
+				for _, service := range slices.Sorted(maps.Keys(t.Cutovers)) {
+					say(fmt.Sprintf("in %s by a cutover in service %s, until the configuration says the same", t.Cutovers[service], service))
+				}
 			}
-			for _, service := range slices.Sorted(maps.Keys(t.Cutovers)) {
-				say(fmt.Sprintf("in %s by a cutover in service %s, until the configuration says the same", t.Cutovers[service], service))
-			}
-		}
-		return nil
-	})
+			return nil
+		}})
 }
 
 func pauseText(p *order.PauseView) string {

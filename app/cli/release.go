@@ -23,8 +23,8 @@ import (
 )
 
 // releaseCommand returns the command "release".
-func releaseCommand() *cobra.Command {
-	start := releaseOrder("start", "Begin to take the tenants of a service to another domain", `Takes some tenants of a service to the domain with its new version. Their new
+func (a api) releaseCommand() *cobra.Command {
+	start := a.releaseOrder("start", "Begin to take the tenants of a service to another domain", `Takes some tenants of a service to the domain with its new version. Their new
 sessions begin there, and existing ones stay in the old domain until they end.
 
 With --steps, Jetway compares the errors and times of each tenant with its own
@@ -37,30 +37,20 @@ loaded from the host, also in another tab or by a prefetch.
 It goes back to an empty elastic domain without testing whether its members can
 start.`,
 		`  jetway release start shop --to shop-v2 --steps 1,10,50,100 --every 10m --wait
-  jetway release start shop --to shop-v2 --tenants acme.com --plans free --percent 5 --dry-run`,
-		func(f *pflag.FlagSet) {
-			f.String("to", "", "the new `domain`")
-			f.String("from", "", "the old `domain` (default: the one with the range \"*\")")
-			f.String("steps", "", "rising `percentages`, such as 1,10,50,100")
-			f.Duration("every", 10*time.Minute, "least time of a step")
-			f.Duration("stay", 24*time.Hour, "how long sessions may stay in the old domain")
-			f.String("name", "", "a `text` that decides which tenants a percentage has (default: a new one)")
-			f.Bool("force", false, "also if the new domain lacks a login or allow_from of the old one")
-			addedTenantsFlags(f)
-		})
+  jetway release start shop --to shop-v2 --tenants acme.com --plans free --percent 5 --dry-run`)
 	c := commandGroup("release", "Take the tenants of a service to a new version, step by step", start,
-		releaseOrder("advance", "Add tenants to a release", `Adds tenants to a release: those that you name, or else those of its next step.
-No tenant goes back.`, "  jetway release advance shop\n  jetway release advance shop --percent 25", addedTenantsFlags),
-		releaseOrder("abort", "Take a release back",
+		a.releaseOrder("advance", "Add tenants to a release", `Adds tenants to a release: those that you name, or else those of its next step.
+No tenant goes back.`, "  jetway release advance shop\n  jetway release advance shop --percent 25"),
+		a.releaseOrder("abort", "Take a release back",
 			"Takes all tenants back to the old domain at once, also their sessions.\n"+
 				"WebSockets and streams at the new version are closed.",
-			"  jetway release abort shop", func(*pflag.FlagSet) {}),
-		releaseOrder("finish", "Give the new domain all tenants of the old one", `Gives the new domain all tenants of the old one. Afterwards, move its members
+			"  jetway release abort shop"),
+		a.releaseOrder("finish", "Give the new domain all tenants of the old one", `Gives the new domain all tenants of the old one. Afterwards, move its members
 to the old domain in the configuration, and remove the new domain. With gossip,
 first run new members in both domains and stop the old version: the new domain
 gets the requests until a reload removes it. If you only remove it, its tenants
-return to the old version without a warning.`, "  jetway release finish shop", func(*pflag.FlagSet) {}),
-		releaseStatus())
+return to the old version without a warning.`, "  jetway release finish shop"),
+		a.releaseStatus())
 	c.Long = `Takes the tenants of a service from one domain to another one, which has a new
 version. A tenant never sees both versions in turn, unless it has a session at
 only one of two sub-domains. With peers, run the commands on one of them.`
@@ -68,25 +58,20 @@ only one of two sub-domains. With peers, run the commands on one of them.`
 	return c
 }
 
-func addedTenantsFlags(f *pflag.FlagSet) {
-	f.String("percent", "", "a stable `percentage` of the tenants")
-	f.StringSlice("tenants", nil, "the tenants with these `names`")
-	f.StringSlice("plans", nil, "all tenants of the plans with these `names`")
-}
-
 // refuseEmptyChoice returns an error if all flags that are given are empty or 0. The release would take its next step.
 func refuseEmptyChoice(flags *pflag.FlagSet) (err error) {
 	hasValue := false
-	flags.VisitAll(func(f *pflag.Flag) {
+	for _, name := range []string{"percent", "plans", "tenants"} {
+		f := flags.Lookup(name)
 		switch words := value.List(strings.Trim(f.Value.String(), `[]"`)); {
-		case f.Name == "percent" && len(words) == 1 && isZeroPercent(words[0]):
+		case name == "percent" && len(words) == 1 && isZeroPercent(words[0]):
 			err = errors.New("--percent 0 adds no tenant; for the next step, leave it out")
 		case len(words) > 0:
 			hasValue = true
 		case f.Changed && err == nil:
 			err = fmt.Errorf("--%s is empty; for the next step, leave it out", f.Name)
 		}
-	})
+	}
 	if hasValue {
 		return nil
 	}
@@ -100,19 +85,10 @@ func isZeroPercent(word string) bool {
 
 const waitUsage = "wait until the release ends, and exit with 1 if it is taken back"
 
-// releaseOrder returns a command whose own flags are the parameters of the API.
-func releaseOrder(verb, short, long, example string, flags func(*pflag.FlagSet)) *cobra.Command {
-	var output outputFormat
-	var dry, wait bool
+func (a api) releaseOrder(verb, short, long, example string) *cobra.Command {
 	c := &cobra.Command{Use: verb + " SERVICE", Short: short, Long: long, Example: example}
-	own := pflag.NewFlagSet(verb, pflag.ContinueOnError)
-	flags(own)
-	c.Flags().AddFlagSet(own)
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	c.Flags().BoolVar(&dry, "dry-run", false, "show what would happen, and change nothing")
 	if verb == "start" {
-		c.Flags().BoolVar(&wait, "wait", false, waitUsage)
+		c.Flags().Bool("wait", false, waitUsage)
 	}
 	c.Args = func(c *cobra.Command, args []string) error {
 		switch {
@@ -121,76 +97,47 @@ func releaseOrder(verb, short, long, example string, flags func(*pflag.FlagSet))
 		case verb == "start" && !c.Flags().Changed("to"):
 			return errors.New("--to is missing; expected the domain with the new version")
 		case verb == "advance":
-			return refuseEmptyChoice(own)
+			return refuseEmptyChoice(c.Flags())
 		}
 		return nil
 	}
-	c.RunE = func(c *cobra.Command, args []string) error {
-		q := url.Values{}
-		own.VisitAll(func(f *pflag.Flag) {
-			if list, ok := f.Value.(pflag.SliceValue); ok && f.Changed {
-				q.Set(f.Name, strings.Join(list.GetSlice(), ","))
-			} else if f.Changed {
-				q.Set(f.Name, f.Value.String())
-			}
-		})
-		if dry {
-			q.Set("dry_run", "1")
-		}
-		var v order.ReleaseList
-		err := cl.callAndPrint(c, output, http.MethodPost, withQuery("/api/v1/services/"+escapePathSegment(args[0])+"/release/"+verb, q), &v, func() error {
-			return printReleases(c.OutOrStdout(), &v)
-		})
-		if err != nil || !wait || dry {
-			return err
-		}
-		return awaitRelease(c, cl, args[0], &v)
-	}
-	return c
+	return a.releaseCall(c, "POST /services/{service}/release/"+verb)
 }
 
-func releaseStatus() *cobra.Command {
-	var output outputFormat
-	var wait bool
+// releaseCall completes a command that prints releases. With the flag --wait, it then follows that of its service.
+func (a api) releaseCall(c *cobra.Command, route string) *cobra.Command {
+	return a.generate(c, call[order.ReleaseList]{Route: route, Args: []string{"service"}, Print: printReleases,
+		Then: func(cl *client, v *order.ReleaseList) error {
+			if wait, _ := c.Flags().GetBool("wait"); wait && !v.DryRun {
+				return awaitRelease(c, cl, c.Flags().Arg(0), v)
+			}
+			return nil
+		}})
+}
+
+func (a api) releaseStatus() *cobra.Command {
 	c := &cobra.Command{Use: "status [SERVICE]", Short: "Show releases, with old beside new", Long: "Shows the last release of each service, with the figures of its current step.\n\nThe time of its reason is that of the last change, which can be later.",
 		Example: "  jetway release status\n  jetway release status shop --wait"}
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	c.Flags().BoolVar(&wait, "wait", false, waitUsage)
+	wait := c.Flags().Bool("wait", false, waitUsage)
 	c.Args = func(_ *cobra.Command, args []string) error {
-		if len(args) > 1 || wait && len(args) == 0 {
+		if len(args) > 1 || *wait && len(args) == 0 {
 			return errors.New("expected the name of one service")
 		}
 		return nil
 	}
-	c.RunE = func(c *cobra.Command, args []string) error {
-		var v order.ReleaseList
-		err := cl.callAndPrint(c, output, http.MethodGet, releasesPath(args...), &v, func() error { return printReleases(c.OutOrStdout(), &v) })
-		if err != nil || !wait {
-			return err
-		}
-		return awaitRelease(c, cl, args[0], &v)
-	}
-	return c
-}
-
-func releasesPath(service ...string) string {
-	if len(service) == 0 {
-		return "/api/v1/releases"
-	}
-	return withQuery("/api/v1/releases", url.Values{"service": service})
+	return a.releaseCall(c, "GET /releases")
 }
 
 // awaitRelease reports each step until the release that a command has shown ends. The load balancer may restart meanwhile.
 func awaitRelease(c *cobra.Command, cl *client, service string, first *order.ReleaseList) error {
 	const patience = time.Minute
-	shown := ""
+	shown, path := "", withQuery("/api/v1/releases", url.Values{"service": {service}})
 	isSame := func(a, b release.Status) bool { // both sides of a partition can give a number
 		return a.Number == b.Number && a.Name == b.Name && a.To == b.To
 	}
 	for answered := time.Now(); ; time.Sleep(500 * time.Millisecond) {
 		var v order.ReleaseList
-		if _, err := cl.callJSON(c.Context(), http.MethodGet, releasesPath(service), &v); err != nil {
+		if _, err := cl.callJSON(c.Context(), http.MethodGet, path, &v); err != nil {
 			if time.Since(answered) > patience {
 				return err
 			}

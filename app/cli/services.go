@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -17,42 +16,25 @@ import (
 	"jetway/balancer"
 )
 
-// withGetRequest makes c send a GET request and print the response, as JSON or
-// with print.
-func withGetRequest[T any](c *cobra.Command, path func(args []string) string, print func(c *cobra.Command, v *T) error) *cobra.Command {
-	var output outputFormat
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	c.RunE = func(c *cobra.Command, args []string) error {
-		var v T
-		return cl.callAndPrint(c, output, http.MethodGet, path(args), &v, func() error { return print(c, &v) })
-	}
-	return c
-}
-
-// fixedPath returns the path of an endpoint that does not depend on arguments.
-func fixedPath(path string) func([]string) string { return func([]string) string { return path } }
-
-func servicesCommand() *cobra.Command {
-	return withGetRequest(&cobra.Command{
+func (a api) servicesCommand() *cobra.Command {
+	return a.generate(&cobra.Command{
 		Use:   "services",
 		Short: "Show services and their domains",
 		Long: `Shows all domains of all services: hosts, tenants, members, load, and response
 times.`,
 		Example: "  jetway services\n  jetway services -o json | jq -r '.domains[] | select(.up == 0) | .domain'",
-		Args:    noArguments,
-	}, fixedPath("/api/v1/domains"), func(c *cobra.Command, v *admin.ClusterList) error {
-		t := newTable(c.OutOrStdout(), "SERVICE", "DOMAIN", "SUB-DOMAIN", "TENANTS", "HOSTS", "UP", "IN FLIGHT", "P50", "P99", "5XX")
+	}, call[admin.ClusterList]{Route: "GET /domains", Print: func(w io.Writer, v *admin.ClusterList) error {
+		t := newTable(w, "SERVICE", "DOMAIN", "SUB-DOMAIN", "TENANTS", "HOSTS", "UP", "IN FLIGHT", "P50", "P99", "5XX")
 		for _, d := range v.Domains {
 			t.row(d.Service, d.Domain, d.SubDomain, d.Tenants(), strings.Join(d.Hosts, " "), fmt.Sprintf("%d/%d", d.MembersUp, d.Members), d.InFlight,
 				show.BucketLimit(d.P50), show.BucketLimit(d.P99), d.Responses["5xx"])
 		}
 		return t.flush()
-	})
+	}})
 }
 
-func sessionsCommand() *cobra.Command {
-	c := withGetRequest(&cobra.Command{
+func (a api) sessionsCommand() *cobra.Command {
+	c := a.generate(&cobra.Command{
 		Use:   "sessions",
 		Short: "Count learned sessions",
 		Long: `Shows how many sessions a running Jetway has learned, in total and by member.
@@ -60,9 +42,7 @@ Jetway does not store sessions of affinity mode cookie, so they are not counted.
 A deleted session keeps its place in the total until it would have expired.
 To find a single session of any mode, use "jetway sessions find".`,
 		Example: "  jetway sessions\n  jetway sessions find http://as.example.com/ --cookie -",
-		Args:    noArguments,
-	}, fixedPath("/api/v1/sessions"), func(c *cobra.Command, v *admin.SessionStats) error {
-		w := c.OutOrStdout()
+	}, call[admin.SessionStats]{Route: "GET /sessions", Print: func(w io.Writer, v *admin.SessionStats) error {
 		fmt.Fprintf(w, "sessions   %d of at most %d, of %d tenants\n", v.Sessions, v.Max, v.Tenants)
 		fmt.Fprintf(w, "so far     learned %d, expired %d, deleted %d, evicted %d, refused %d, from peers %d\n",
 			v.Learned, v.Expired, v.Deleted, v.Evicted, v.Refused, v.FromPeers)
@@ -75,12 +55,12 @@ To find a single session of any mode, use "jetway sessions find".`,
 			t.row(m.Domain, m.Member, m.Sessions)
 		}
 		return t.flush()
-	})
+	}})
 	c.AddCommand(sessionsFind())
 	return c
 }
 
-func tenantsTop() *cobra.Command {
+func (a api) tenantsTop() *cobra.Command {
 	var n int
 	c := &cobra.Command{
 		Use:   "top",
@@ -101,8 +81,7 @@ request, even while it has an open WebSocket.`,
 		Args:    noArguments,
 	}
 	c.Flags().IntVarP(&n, "number", "n", 20, "`number` of tenants, at most 1000")
-	return withRanking(c, &n, func(c *cobra.Command, v *admin.TenantsOverview) error {
-		w := c.OutOrStdout()
+	return a.withRanking(c, &n, func(w io.Writer, v *admin.TenantsOverview) error {
 		state := "up"
 		if !v.DirectoryUp {
 			state = "DOWN: " + v.LastError
@@ -128,8 +107,8 @@ request, even while it has an open WebSocket.`,
 	})
 }
 
-func tenantsShow() *cobra.Command {
-	return withGetRequest(&cobra.Command{
+func (a api) tenantsShow() *cobra.Command {
+	c := &cobra.Command{
 		Use:   "show NAME",
 		Short: "Show one tenant and where its requests go",
 		Long: `Shows the ID and the plan of a tenant, its domain for each host, its quotas, and
@@ -143,73 +122,81 @@ handshake of a WebSocket. An operator's state hides that of the directory, here
 and in "jetway explain", although both count.`,
 		Example: "  jetway tenants show acme.com",
 		Args:    requireTenantName,
-	}, func(args []string) string { return tenantPath(args[0]) }, func(c *cobra.Command, v *admin.TenantView) error {
-		if v.State == "failed" {
-			v.Warnings = append(v.Warnings, `the directory is unavailable for this name, so its state, plan and domains can be others; see "jetway status"`)
-		}
-		printTenantWarnings(c.ErrOrStderr(), v.Warnings)
-		w := c.OutOrStdout()
-		fmt.Fprintf(w, "%s  %s", v.Name, v.State)
-		if v.ID != 0 {
-			fmt.Fprintf(w, ", id %s", cmp.Or(printable(v.TextID), tenantIDText(v.ID)))
-		}
-		if v.Plan != "" {
-			fmt.Fprintf(w, ", plan %s", printable(v.Plan))
-		}
-		if v.Sites != nil {
-			fmt.Fprintf(w, ", only at %s", printable(strings.Join(v.Sites, ", ")))
-		}
-		if v.From != "" {
-			fmt.Fprintf(w, "\n%s, set by the %s", printable(v.Standing.Text()), printable(v.From))
-		}
-		if v.Pause != nil {
-			fmt.Fprint(w, "\n"+printable(pauseText(v.Pause)))
-		}
-		if len(v.Hosts) > 0 {
-			fmt.Fprint(w, "\nhosts: "+printable(cellOfHosts(v.Hosts)))
-		}
-		for i := range v.HostStates {
-			for _, line := range order.HostLines(&v.HostStates[i]) {
-				fmt.Fprint(w, "\n"+printable(line))
+	}
+	return a.generate(c, call[admin.TenantView]{Route: "GET /tenants/{tenant}", Args: []string{"tenant"},
+		Omits:  []string{"day"},
+		Values: func(args []string) ([]string, error) { return []string{nameInPath(args[0])}, nil },
+		Print: func(w io.Writer, v *admin.TenantView) error {
+			if v.State == "failed" {
+				v.Warnings = append(v.Warnings, `the directory is unavailable for this name, so its state, plan and `+
+					`domains can be others; see "jetway status"`)
 			}
+			printTenantWarnings(c.ErrOrStderr(), v.Warnings)
+			return printTenant(w, v)
+		}})
+}
+
+func printTenant(w io.Writer, v *admin.TenantView) error {
+	fmt.Fprintf(w, "%s  %s", v.Name, v.State)
+	if v.ID != 0 {
+		fmt.Fprintf(w, ", id %s", cmp.Or(printable(v.TextID), tenantIDText(v.ID)))
+	}
+	if v.Plan != "" {
+		fmt.Fprintf(w, ", plan %s", printable(v.Plan))
+	}
+	if v.Sites != nil {
+		fmt.Fprintf(w, ", only at %s", printable(strings.Join(v.Sites, ", ")))
+	}
+	if v.From != "" {
+		fmt.Fprintf(w, "\n%s, set by the %s", printable(v.Standing.Text()), printable(v.From))
+	}
+	if v.Pause != nil {
+		fmt.Fprint(w, "\n"+printable(pauseText(v.Pause)))
+	}
+	if len(v.Hosts) > 0 {
+		fmt.Fprint(w, "\nhosts: "+printable(cellOfHosts(v.Hosts)))
+	}
+	for i := range v.HostStates {
+		for _, line := range order.HostLines(&v.HostStates[i]) {
+			fmt.Fprint(w, "\n"+printable(line))
 		}
-		for _, conflict := range v.Conflicts {
-			fmt.Fprint(w, "\n"+printable(order.ConflictText(conflict)))
-		}
+	}
+	for _, conflict := range v.Conflicts {
+		fmt.Fprint(w, "\n"+printable(order.ConflictText(conflict)))
+	}
+	fmt.Fprintln(w)
+	t := newTable(io.Discard) // a token for one tenant sees no routes
+	if len(v.Routes) > 0 {
 		fmt.Fprintln(w)
-		t := newTable(io.Discard) // a token for one tenant sees no routes
-		if len(v.Routes) > 0 {
-			fmt.Fprintln(w)
-			t = newTable(w, "SERVICE", "HOST", "DOMAIN", "SUB-DOMAIN", "PLACED BY", "STATE")
+		t = newTable(w, "SERVICE", "HOST", "DOMAIN", "SUB-DOMAIN", "PLACED BY", "STATE")
+	}
+	for _, d := range v.Routes {
+		domain := d.Domain
+		if d.MissingDomain != "" {
+			domain = d.MissingDomain + " does not exist: 503"
+		} else if domain == "" && d.Host != "" { // a token for one tenant sees no places
+			domain = "none: 404"
 		}
-		for _, d := range v.Routes {
-			domain := d.Domain
-			if d.MissingDomain != "" {
-				domain = d.MissingDomain + " does not exist: 503"
-			} else if domain == "" && d.Host != "" { // a token for one tenant sees no places
-				domain = "none: 404"
-			}
-			state := stateText(d.State)
-			if d.State == nil && (v.State == "unknown" || v.State == "inactive" || v.State == "failed") {
-				state = v.State
-			}
-			if d.ServiceClosed {
-				state += "; the service is in maintenance"
-			}
-			for _, rule := range d.Rules {
-				t.row(d.Service, d.Host, strings.Join(rule.Domains, " or "), "-", "rule for "+rule.Conditions, state)
-			}
-			if !slices.ContainsFunc(d.Rules, func(r balancer.Detour) bool { return r.MatchesAll }) {
-				t.row(d.Service, d.Host, domain, d.SubDomain, string(d.PlacedBy), state)
-			}
+		state := stateText(d.State)
+		if d.State == nil && (v.State == "unknown" || v.State == "inactive" || v.State == "failed") {
+			state = v.State
 		}
-		err := t.flush()
-		if len(v.SettingsInEffect) > 0 || v.SettingsProblem != "" {
-			fmt.Fprintln(w)
+		if d.ServiceClosed {
+			state += "; the service is in maintenance"
 		}
-		sayTenantSettings(func(what, format string, args ...any) {
-			fmt.Fprintf(w, "%-10s %s\n", what, printable(fmt.Sprintf(format, args...)))
-		}, v.SettingsInEffect, v.SettingsProblem)
-		return errors.Join(err, printTenantFigures(w, v))
-	})
+		for _, rule := range d.Rules {
+			t.row(d.Service, d.Host, strings.Join(rule.Domains, " or "), "-", "rule for "+rule.Conditions, state)
+		}
+		if !slices.ContainsFunc(d.Rules, func(r balancer.Detour) bool { return r.MatchesAll }) {
+			t.row(d.Service, d.Host, domain, d.SubDomain, string(d.PlacedBy), state)
+		}
+	}
+	err := t.flush()
+	if len(v.SettingsInEffect) > 0 || v.SettingsProblem != "" {
+		fmt.Fprintln(w)
+	}
+	sayTenantSettings(func(what, format string, args ...any) {
+		fmt.Fprintf(w, "%-10s %s\n", what, printable(fmt.Sprintf(format, args...)))
+	}, v.SettingsInEffect, v.SettingsProblem)
+	return errors.Join(err, printTenantFigures(w, v))
 }

@@ -10,14 +10,14 @@ import (
 	"jetway/internal/problem"
 )
 
-func siteCommand() *cobra.Command {
-	c := commandGroup("site", "Take a data centre out of service", siteDrainCommand(true), siteDrainCommand(false))
+func (a api) siteCommand() *cobra.Command {
+	c := commandGroup("site", "Take a data centre out of service", a.siteDrainCommand(true), a.siteDrainCommand(false))
 	c.Example = "  jetway site drain eu"
 	return c
 }
 
 // siteDrainCommand returns the command "site drain", or "site undrain".
-func siteDrainCommand(drain bool) *cobra.Command {
+func (a api) siteDrainCommand(drain bool) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "drain SITE",
 		Short: "Send the requests of this site to the other ones",
@@ -43,7 +43,7 @@ A load balancer that was away since the drain begins these 30 seconds anew for a
 		}
 		return nil
 	}
-	c = memberActionCommand(c, verb, func(args []string) []string { return []string{balancer.SiteMemberName(args[0])} }, nil)
+	c = a.memberActionCommand(c, verb, func(args []string) []string { return []string{balancer.SiteMemberName(args[0])} })
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		err := run(c, args)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -15,13 +14,11 @@ import (
 
 	"jetway/app/admin"
 	"jetway/app/cli/show"
-	"jetway/app/order"
 	"jetway/balancer"
 	"jetway/discovery/gossip"
 )
 
-func statusCommand() *cobra.Command {
-	var output outputFormat
+func (a api) statusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of a running Jetway",
@@ -39,19 +36,19 @@ So can a peer that has been away since the start: by its address and by its name
   jetway status --admin 127.0.0.1:9281 -o json`,
 		Args: noArguments,
 	}
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	c.RunE = func(c *cobra.Command, _ []string) error {
+	op := a.op("GET /overview")
+	caller := newCaller(c, op)
+	c.RunE = func(*cobra.Command, []string) error {
 		var v admin.Overview
-		return cl.callAndPrint(c, output, http.MethodGet, "/api/v1/overview", &v, func() error {
-			if err := printOverview(c.OutOrStdout(), &v, time.Now()); err != nil {
+		return caller.send(op, nil, &v, func(w io.Writer) error {
+			if err := printOverview(w, &v, time.Now()); err != nil {
 				return err
 			}
 			login := `run "jetway dashboard"`
-			if cl.ownCredentials {
+			if caller.ownCredentials {
 				login = "enter your token"
 			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "\nThe dashboard shows more: %s/\nTo log in to it, %s.\n", cl.baseURL, login)
+			_, err := fmt.Fprintf(w, "\nThe dashboard shows more: %s/\nTo log in to it, %s.\n", caller.baseURL, login)
 			return err
 		})
 	}
@@ -156,7 +153,7 @@ func gossipLine(g *gossip.GossipStatus) string {
 	return line
 }
 
-func membersCommand() *cobra.Command {
+func (a api) membersCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "members",
 		Short: "Show the members that a running Jetway knows",
@@ -177,39 +174,9 @@ the health check of each sub-domain: its type, its result and for how long, and
 the reason of a failure.`,
 		Example: `  jetway members
   jetway members -o json | jq -r '.members[] | select(.state != "up") | .id'`,
-		Args: noArguments,
 	}
-	var output outputFormat
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		var v admin.MemberList
-		return cl.callAndPrint(c, output, http.MethodGet, "/api/v1/members", &v, func() error {
-			cl.nameDrainsOfScaler(c, v.Members)
-			return printMembers(c.OutOrStdout(), &v, time.Now())
-		})
-	}
-	return c
-}
-
-// nameDrainsOfScaler corrects the reason of members that autoscaling drains. Only the order says who has given it.
-func (cl *client) nameDrainsOfScaler(c *cobra.Command, members []admin.MemberView) {
-	if !slices.ContainsFunc(members, func(m admin.MemberView) bool { return m.DrainedByOperator }) {
-		return
-	}
-	var v order.ItemList
-	cl.callJSON(c.Context(), http.MethodGet, "/api/v1/orders/all?top=10000", &v) // an earlier release has none
-	ofScaler := map[string]bool{}
-	for _, o := range v.Orders {
-		if o.Kind == order.Drains && o.By == order.ByScaler {
-			ofScaler[o.Subject] = true
-		}
-	}
-	for i := range members {
-		if m := &members[i]; m.State == balancer.StateDraining && ofScaler[m.Domain+"/"+m.ID] {
-			m.Reason = "by " + order.ByScaler
-		}
-	}
+	return a.generate(c, call[admin.MemberList]{Route: "GET /members",
+		Print: func(w io.Writer, v *admin.MemberList) error { return printMembers(w, v, time.Now()) }})
 }
 
 func printMembers(w io.Writer, v *admin.MemberList, now time.Time) error {

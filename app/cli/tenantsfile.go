@@ -26,10 +26,12 @@ import (
 )
 
 // tenantsCommand returns "tenants", which edits the tenants file.
-func tenantsCommand() *cobra.Command {
+func (a api) tenantsCommand() *cobra.Command {
 	c := commandGroup("tenants", "Show, add, change, suspend and remove tenants",
-		tenantsTop(), tenantsShow(), tenantsAdvise(), tenantsTrace(), orInStore(storeOnlyFlags(tenantsAdd()), addInStore), orInStore(storeOnlyFlags(tenantsSet()), setInStore),
-		orInStore(tenantsRemove(), removeInStore), tenantsList(), orInStore(tenantsImport(), importToStore), tenantsExport(), tenantsKey(), tenantsOrders())
+		a.tenantsTop(), a.tenantsShow(), a.tenantsAdvise(), a.tenantsTrace(),
+		orInStore(storeOnlyFlags(tenantsAdd()), addInStore), orInStore(storeOnlyFlags(tenantsSet()), setInStore),
+		orInStore(tenantsRemove(), removeInStore), tenantsList(), orInStore(tenantsImport(), importToStore),
+		tenantsExport(), tenantsKey(), a.tenantsOrders())
 	c.Long = `Shows and changes tenants, and gives orders for them to all load balancers.
 
 With tenants in the store, "add", "set", "remove" and "import" use the API: they

@@ -93,11 +93,14 @@ func (a *apiCall) send(method, path string, body any, into order.Response, notes
 	return err
 }
 
-func tenantPath(name string) string {
-	if name == "known" { // that is another route, and the case of a name does not matter
-		name = "Known"
+func tenantPath(name string) string { return "/api/v1/tenants/" + escapePathSegment(nameInPath(name)) }
+
+// nameInPath keeps the name of a tenant from being another route. The case of a name does not matter.
+func nameInPath(name string) string {
+	if name == "known" {
+		return "Known"
 	}
-	return "/api/v1/tenants/" + escapePathSegment(name)
+	return name
 }
 
 // tenantBody has the fields of the API for the flags of "add" and "set".

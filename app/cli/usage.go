@@ -25,7 +25,7 @@ import (
 )
 
 // usageCommand returns the command "usage".
-func usageCommand() *cobra.Command {
+func (a api) usageCommand() *cobra.Command {
 	var output, folder string
 	var partial bool
 	c := &cobra.Command{
@@ -113,11 +113,11 @@ CSV lacks long_work_seconds.`,
 		printTenantWarnings(c.ErrOrStderr(), v.Warnings)
 		return print(c.OutOrStdout(), &v)
 	}
-	c.AddCommand(fetchUsageCommand())
+	c.AddCommand(a.fetchUsageCommand())
 	return c
 }
 
-func fetchUsageCommand() *cobra.Command {
+func (a api) fetchUsageCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "fetch DSN",
 		Short: "Copy usage from a database that Jetway no longer uses",
@@ -133,28 +133,18 @@ harmless.`,
 			return nil
 		},
 	}
-	cl := clientFlags(c)
-	c.RunE = func(c *cobra.Command, args []string) error {
-		dsn := args[0]
-		if dsn == "-" {
-			line, err := io.ReadAll(io.LimitReader(c.InOrStdin(), 64<<10))
-			if dsn = strings.TrimSpace(string(line)); err != nil {
-				return err
+	return a.generate(c, call[order.FetchedUsage]{Route: "POST /usage/fetch", Args: []string{"dsn"},
+		Values: func(args []string) ([]string, error) {
+			if args[0] != "-" {
+				return args, nil
 			}
-		}
-		cl.progress = startProgress(c.ErrOrStderr(), "copying the usage")
-		cl.http.Timeout = admin.LongRequestTimeout
-		text, err := cl.callWithBody(c.Context(), http.MethodPost, "/api/v1"+order.FetchUsagePath, map[string]string{"dsn": dsn})
-		var v order.FetchedUsage
-		if cl.progress.end(); err == nil {
-			err = json.Unmarshal(text, &v)
-		}
-		if err == nil {
-			_, err = fmt.Fprintf(c.OutOrStdout(), "copied the usage of load balancers that are gone: %d\n", v.LoadBalancers)
-		}
-		return err
-	}
-	return c
+			line, err := io.ReadAll(io.LimitReader(c.InOrStdin(), 64<<10))
+			return []string{strings.TrimSpace(string(line))}, err
+		},
+		Print: func(w io.Writer, v *order.FetchedUsage) error {
+			_, err := fmt.Fprintf(w, "copied the usage of load balancers that are gone: %d\n", v.LoadBalancers)
+			return err
+		}})
 }
 
 func printUsage(w io.Writer, v *admin.UsageReport) error {

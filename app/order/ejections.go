@@ -21,7 +21,7 @@ func ejections() Kind {
 }
 
 func eject(c *Call, in *struct {
-	For time.Duration `query:"for" default:"5m" min:"1ms" max:"24h" doc:"how long"`
+	For time.Duration `query:"for" default:"5m" min:"1ms" max:"24h" doc:"'time' until Jetway uses the member again"`
 	ofMember
 }) (*MembersResponse, error) {
 	return c.changeEjection(in.id(), "eject", c.Router.FindMember, func(id string) ([]*balancer.Upstream, error) {

@@ -156,7 +156,7 @@ func (e *Env) nameOfMover(m *balancer.Move) string {
 func moveTenant(c *Call, in *struct {
 	ofTenant
 	To      string        `query:"to" doc:"the new domain; missing or empty: undo the current move"`
-	Service string        `query:"service" doc:"only in this service; missing: in all that have the domain"`
+	Service string        `query:"service" doc:"only in this 'service' (default: in all that have the domain)"`
 	Stay    time.Duration `query:"stay" default:"24h" max:"720h" doc:"how long sessions may stay in the old domain"`
 	Force   bool          `query:"force" doc:"also if the new domain lacks a login or allow_from of the old one"`
 	DryRun

@@ -135,19 +135,21 @@ func textOf(raw []byte, name string) (s string, err error) {
 
 // Usage describes the flag. A word in backquotes names its value.
 func (p Param) Usage() string {
-	usage := p.doc
 	if before, rest, has := strings.Cut(" "+p.doc, " '"); has {
-		usage = strings.TrimSpace(before + " `" + strings.Replace(rest, "'", "`", 1))
+		return strings.TrimSpace(before + " `" + strings.Replace(rest, "'", "`", 1))
 	}
-	if p.usual != "" {
-		usage += " (default " + p.usual + ")"
-	}
-	return usage
+	return p.doc
 }
+
+// Default returns the value that counts if it is missing; empty: it has none.
+func (p Param) Default() string { return p.usual }
 
 // Description describes the parameter for OpenAPI.
 func (p Param) Description() string {
 	text := strings.ReplaceAll(p.Usage(), "`", "")
+	if p.usual != "" {
+		text += " (default " + p.usual + ")"
+	}
 	switch {
 	case p.InQuery() && p.Type == reflect.TypeFor[[]string]():
 		return text + "; in the query, several have commas between them"

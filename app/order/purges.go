@@ -64,9 +64,9 @@ func purges() Kind {
 }
 
 func purgeCache(c *Call, in *struct {
-	Tenant string `query:"tenant" names:"tenant" doc:"only those of this tenant"`
-	Host   string `query:"host" doc:"only those of this host name"`
-	Prefix string `query:"prefix" doc:"only those whose path begins like this, as clients ask for it, also at own hosts"`
+	Tenant string `query:"tenant" names:"tenant" doc:"only those of the tenant with this 'name'"`
+	Host   string `query:"host" doc:"only those of this host 'name'"`
+	Prefix string `query:"prefix" doc:"only those whose 'path' begins like this, as clients ask for it, also at own hosts"`
 	All    bool   `query:"all" doc:"all responses, in place of the others"`
 }) (*PurgeResult, error) {
 	p := cache.Purge{Tenant: strings.ToLower(in.Tenant), Host: strings.TrimSuffix(strings.ToLower(value.ASCIIHost(in.Host)), "."), Prefix: in.Prefix}

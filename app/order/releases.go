@@ -53,9 +53,9 @@ type ofRelease struct {
 
 // addedTenants are the tenants that an order gives to the new version.
 type addedTenants struct {
-	Percent percentages `query:"percent" doc:"stable percentage of the tenants, from 0 to 100"`
-	Tenants []string    `query:"tenants" names:"tenant" doc:"names of tenants"`
-	Plans   []string    `query:"plans" doc:"names of plans"`
+	Percent percentages `query:"percent" doc:"a stable 'percentage' of the tenants, from 0 to 100"`
+	Tenants []string    `query:"tenants" names:"tenant" doc:"the tenants with these 'names'"`
+	Plans   []string    `query:"plans" doc:"all tenants of the plans with these 'names'"`
 	ofRelease
 }
 
@@ -104,12 +104,12 @@ func releases() Kind {
 				return &ReleaseList{Releases: c.withNamesOfToday(slices.DeleteFunc(c.Releases.Statuses(), func(s release.Status) bool { return in.Service != "" && !slices.Contains(s.Services, in.Service) }))}, nil
 			}),
 			Post(path+"start", "begin to take the tenants of a service to another domain", func(c *Call, in *struct {
-				To    string        `query:"to" doc:"the new domain"`
-				From  string        `query:"from" doc:"the old domain; missing: the one with the range \"*\""`
-				Steps percentages   `query:"steps" doc:"rising percentages, such as 1,10,50,100: Jetway advances and goes back by itself"`
-				Every time.Duration `query:"every" min:"1s" max:"720h" doc:"least time of a step; default 10m"`
+				To    string        `query:"to" doc:"the new 'domain'"`
+				From  string        `query:"from" doc:"the old 'domain' (default: the one with the range \"*\")"`
+				Steps percentages   `query:"steps" doc:"rising 'percentages', such as 1,10,50,100: Jetway advances and goes back by itself"`
+				Every time.Duration `query:"every" min:"1s" max:"720h" doc:"least time of a step (default: 10m)"`
 				Stay  time.Duration `query:"stay" default:"24h" max:"720h" doc:"how long sessions may stay in the old domain"`
-				Name  string        `query:"name" doc:"decides which tenants a percentage has; missing: a new one"`
+				Name  string        `query:"name" doc:"a 'text' that decides which tenants a percentage has (default: a new one)"`
 				Force bool          `query:"force" doc:"also if the new domain lacks a login or allow_from of the old one"`
 				addedTenants
 			}) (*ReleaseList, error) {

@@ -2,17 +2,14 @@ package order
 
 import "errors"
 
-// FetchUsagePath is the route that takes usage out of a database. It can take minutes.
-const FetchUsagePath = "/usage/fetch"
-
-// FetchedUsage is its result.
+// FetchedUsage is the result of taking usage out of a database, which can take minutes.
 type FetchedUsage struct {
 	Head
 	LoadBalancers int `json:"load_balancers"` // that are gone, and for which this one now answers
 }
 
 func usageFetches() Kind {
-	return Kind{Ops: []*Op{Post(FetchUsagePath, "copy the usage of load balancers that are gone from a database that is no longer in use", func(c *Call, in *struct {
+	return Kind{Ops: []*Op{Post("/usage/fetch", "copy the usage of load balancers that are gone from a database that is no longer in use", func(c *Call, in *struct {
 		DSN string `body:"dsn" doc:"its connection string"`
 	}) (*FetchedUsage, error) {
 		if in.DSN == "" {

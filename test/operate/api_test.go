@@ -104,14 +104,14 @@ func TestEveryEndpoint(t *testing.T) {
 	f("GET", "/api/v1/tenants/bad%20name", "", 422, "this is not a tenant name")
 	f("GET", "/api/v1/figures?by=errors&match=AC", "", 200, `"name": "acme"`)
 	f("GET", "/api/v1/figures?by=colour", "", 400, "expected requests, errors")
-	f("GET", "/api/v1/figures?minutes=61", "", 400, "from 1 to 60")
+	f("GET", "/api/v1/figures?minutes=61", "", 400, "1 to 60")
 	f("GET", "/api/v1/usage?from=2020-01", "", 200, `"tenant": "acme"`)
 	f("GET", "/api/v1/usage?from=yesterday", "", 400, "expected a month")
 	f("GET", "/api/v1/advice", "", 200, "too few requests")
 	f("GET", "/api/v1/tenants/known", "", 200, "acme")
 	f("GET", "/api/v1/config", "", 200, "tenants.csv")
 	f("GET", "/api/v1/events", "", 200, "jetway started")
-	f("GET", "/api/v1/events?after=x", "", 400, "not an event id")
+	f("GET", "/api/v1/events?after=x", "", 400, `"field": "after"`)
 	f("GET", "/api/v1/log-level", "", 200, "info")
 	f("GET", "/api/v1/sessions", "", 200, `"max"`)
 	f("POST", "/api/v1/sessions/find", `{"method":"GET","url":"http://`+host+`/"}`, 200, `"result": "none"`)
@@ -132,7 +132,7 @@ func TestEveryEndpoint(t *testing.T) {
 	f("POST", "/api/v1/reload", "", 200, `"ok": true`)
 	f("POST", "/api/v1/reload?dry_run=1", "", 200, `"dry_run": true`)
 	f("POST", "/api/v1/upgrade", `{"if_needed":true}`, 200, `"upgraded": false`)
-	f("POST", "/api/v1/upgrade", `{"program":"/bin/sh"}`, 400, `unknown field \"program\"`)
+	f("POST", "/api/v1/upgrade", `{"program":"/bin/sh"}`, 422, `"field": "program"`)
 	for _, member := range []string{"w1", "shop/w1"} {
 		at := "/api/v1/members/" + member
 		f("POST", at+"/drain?dry_run=1", "", 200, `"drained": false`)
@@ -175,7 +175,8 @@ func TestEveryEndpoint(t *testing.T) {
 	f("POST", "/api/v1/zones/z/undrain", "", 404, "no member is in zone")
 	f("GET", "/api/v1/tenants/acme.com/hosts/a.test", "", 404, "has no host")
 	f("POST", "/api/v1/tenants/acme.com/hosts/a.test/check", "", 404, "has no host")
-	for _, route := range []string{"POST ", "PATCH /acme", "PUT /acme/hosts/a.test", "DELETE /acme/hosts/a.test", "GET /acme/keys", "POST /acme/keys", "DELETE /acme/keys/ab", "DELETE /acme"} {
+	for _, route := range []string{"POST ", "PATCH /acme", "PUT /acme", "PUT /acme/hosts/a.test", "DELETE /acme/hosts/a.test",
+		"GET /acme/keys", "POST /acme/keys", "DELETE /acme/keys/ab", "DELETE /acme"} {
 		method, path, _ := strings.Cut(route, " ")
 		f(method, "/api/v1/tenants"+path, "", 409, "jetway tenants ") // they are in a file
 	}
