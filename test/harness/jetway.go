@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -113,7 +112,7 @@ func (j *Jetway) StartAgain(t testing.TB) {
 		cmd.Path = s.binary
 	}
 	cmd.Dir = j.Dir
-	cmd.Env = append(append(os.Environ(), "STATE_DIRECTORY="+filepath.Join(j.Dir, "state"), "RUNTIME_DIRECTORY="+j.RuntimeDir), s.env...)
+	cmd.Env = append(j.environment(), s.env...)
 	j.Process, j.upgraded = startProcess(t, cmd), 0
 	j.serving.Store(int64(j.PID()))
 	t.Cleanup(j.check) // runs before the cleanup of startProcess
@@ -123,7 +122,7 @@ func (j *Jetway) StartAgain(t testing.TB) {
 	case s.awaitTCP != "":
 		j.AwaitTCP(s.awaitTCP)
 	case j.Admin != "":
-		j.await("a 200 from /ready", func() bool { status, _ := j.get("/ready"); return status == http.StatusOK })
+		j.AwaitReady()
 	default:
 		t.Fatal("BUG: the configuration names no admin address; use AwaitTCP")
 	}
@@ -209,7 +208,7 @@ func (j *Jetway) Operator() *http.Client {
 // body.
 func (j *Jetway) Get(path string) (status int, body string) {
 	j.t.Helper()
-	status, body = j.get(path)
+	status, body = j.Call("GET", path, "")
 	if status == 0 {
 		j.t.Errorf("cannot ask the admin address for %q: %s", path, body)
 	}
@@ -227,20 +226,6 @@ func (j *Jetway) Metric(series string) string {
 		}
 	}
 	return ""
-}
-
-// get returns status 0 and the text of the error if there was no response.
-func (j *Jetway) get(path string) (int, string) {
-	res, err := j.Operator().Get("http://" + j.Admin + path)
-	if err != nil {
-		return 0, err.Error()
-	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(res.Body, 16<<20))
-	if err != nil {
-		return 0, err.Error()
-	}
-	return res.StatusCode, string(body)
 }
 
 // check stops Jetway and checks its exit code and its log.

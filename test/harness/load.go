@@ -16,13 +16,14 @@ import (
 type Load struct {
 	Done   atomic.Int64 // responses with status 200
 	Failed atomic.Int64
+	Dials  atomic.Int64 // connections that the clients have begun
 
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	first  atomic.Value // string, the first failure
 
-	mu   sync.Mutex // guards took
-	took []time.Duration
+	mu       sync.Mutex // guards what follows
+	took     []time.Duration
+	failures []error
 }
 
 // StartLoad sends the request to addr on n connections, each at most every
@@ -45,9 +46,9 @@ func StartLoadOf(t testing.TB, n int, pace time.Duration, connection func(ctx co
 	for client := range n {
 		l.wg.Go(func() {
 			for ctx.Err() == nil {
+				l.Dials.Add(1)
 				if err := connection(ctx, l, client); err != nil {
-					l.Failed.Add(1)
-					l.first.CompareAndSwap(nil, err.Error())
+					l.fail(err)
 					time.Sleep(pace)
 				}
 			}
@@ -68,18 +69,11 @@ func (l *Load) connection(ctx context.Context, dialer net.Dialer, addr, request 
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		start := time.Now()
-		if err := c.Send(request); err != nil {
-			return err
-		}
-		a, err := c.Await("GET", ClientTimeout)
+		isOpen, err := c.Fetch(request)
 		if err != nil {
 			return err
 		}
-		if a.Status != 200 {
-			return fmt.Errorf("status %d: %s", a.Status, a.Body)
-		}
-		l.Record(time.Since(start))
-		if v := Values(a.Fields, "Connection"); len(v) > 0 && v[0] == "close" {
+		if l.Record(time.Since(start)); !isOpen {
 			return nil
 		}
 		if pace > 0 {
@@ -87,6 +81,28 @@ func (l *Load) connection(ctx context.Context, dialer net.Dialer, addr, request 
 		}
 	}
 	return nil
+}
+
+// Fetch sends a request of a load, whose status must be 200. It reports whether the connection stays open.
+func (c *Client) Fetch(request string) (isOpen bool, err error) {
+	if err := c.Send(request); err != nil {
+		return false, err
+	}
+	a, err := c.Await("GET", ClientTimeout)
+	if err != nil {
+		return false, err
+	}
+	if a.Status != 200 {
+		return false, fmt.Errorf("status %d: %s", a.Status, a.Body)
+	}
+	return !slices.Contains(Values(a.Fields, "Connection"), "close"), nil
+}
+
+func (l *Load) fail(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failures = append(l.failures, err)
+	l.Failed.Add(1)
 }
 
 // Record counts a good response.
@@ -103,15 +119,34 @@ func (l *Load) Stop() {
 	l.wg.Wait()
 }
 
-// FirstFailure returns the text of the first failure; nil: none.
-func (l *Load) FirstFailure() any { return l.first.Load() }
-
-// P99 returns the 99th percentile of the response times since the last call.
-func (l *Load) P99() time.Duration {
+// Failures returns all failures so far.
+func (l *Load) Failures() []error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	list := l.took
-	l.took = nil
+	return slices.Clip(l.failures)
+}
+
+// FirstFailure returns nil if there was none.
+func (l *Load) FirstFailure() error {
+	if all := l.Failures(); len(all) > 0 {
+		return all[0]
+	}
+	return nil
+}
+
+// TakeTimes returns the response times so far, and forgets them.
+func (l *Load) TakeTimes() (took []time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	took, l.took = l.took, nil
+	return took
+}
+
+// P99 returns the 99th percentile of TakeTimes.
+func (l *Load) P99() time.Duration { return P99(l.TakeTimes()) }
+
+// P99 sorts the list, and returns its 99th percentile.
+func P99(list []time.Duration) time.Duration {
 	if len(list) == 0 {
 		return 0
 	}
@@ -125,12 +160,18 @@ func (l *Load) Reach(t testing.TB, n int64) {
 	Eventually(t, "the load continues", func() bool { return l.Done.Load() >= n })
 }
 
+// More waits for n more successful responses.
+func (l *Load) More(t testing.TB, n int64) {
+	t.Helper()
+	l.Reach(t, l.Done.Load()+n)
+}
+
 // StopClean ends the load. The test fails if any request failed.
 func (l *Load) StopClean(t testing.TB) {
 	t.Helper()
 	l.Stop()
 	if n := l.Failed.Load(); n > 0 {
-		t.Errorf("%d of %d requests failed, first: %v", n, l.Done.Load(), l.first.Load())
+		t.Errorf("%d of %d requests failed, first: %v", n, l.Done.Load(), l.FirstFailure())
 	}
 }
 
@@ -142,7 +183,7 @@ func (l *Load) StopGood(t testing.TB, who string) {
 	done, failed := l.Done.Load(), l.Failed.Load()
 	t.Logf("%s: %d requests, %d failed, p99 %v", who, done, failed, l.P99())
 	if done == 0 || failed*1000 > done+failed {
-		t.Errorf("%s: %d of %d requests failed, first: %v", who, failed, done+failed, l.first.Load())
+		t.Errorf("%s: %d of %d requests failed, first: %v", who, failed, done+failed, l.FirstFailure())
 	}
 }
 

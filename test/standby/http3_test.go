@@ -47,7 +47,7 @@ func TestHTTP3Moves(t *testing.T) {
 			large.Stop()
 			for _, load := range []*harness.Load{l, large} {
 				if load.Failed.Load() > 0 {
-					wrong = append(wrong, load.FirstFailure().(string))
+					wrong = append(wrong, load.FirstFailure().Error())
 				}
 			}
 			// QUIC drops a response that the client has not read when the connection closes. Only the long form has an idle machine.
