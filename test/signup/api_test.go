@@ -187,7 +187,7 @@ func TestRefusalsAndRepeats(t *testing.T) {
 
 	b.must(t, "PATCH", "/tenants/acme", `{"plan": ""}`)
 	req, _ := http.NewRequest("GET", "http://"+b.Admin+"/api/v1/events", nil)
-	if status, events := exchange(b.client, req); status != 200 || strings.Contains(events, "acme") {
+	if status, events := harness.Exchange(b.client, req); status != 200 || strings.Contains(events, "acme") {
 		t.Errorf("every user can see %s", events)
 	}
 

@@ -75,7 +75,7 @@ func TestLoserOfHostIsTold(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
 	all, names := start(t, 2, options{}), []string{"acme", "bolt"}
-	link := func(state harness.Link) { all[0].toPeer.Set(state); all[1].toPeer.Set(state) }
+	link := func(state harness.Link) { all[0].Cut(state, all[1].Node) }
 	for _, name := range names {
 		all[0].mustRun(t, "tenants", "add", name)
 	}

@@ -61,7 +61,7 @@ func TestSignUpsUnderFaults(t *testing.T) {
 	earlier := 0
 	for _, b := range all { // each needs the other until it has a last digit of its own
 		var last int64
-		harness.Eventually(t, b.name+" gives out IDs alone", func() bool {
+		harness.Eventually(t, b.Name+" gives out IDs alone", func() bool {
 			r, before := b.call("POST", "/tenants", fmt.Sprintf(`{"name": "first%d"}`, earlier)), last
 			if r.status/100 != 2 {
 				return false
@@ -107,11 +107,9 @@ func TestSignUpsUnderFaults(t *testing.T) {
 			if !harness.Long() {
 				state = harness.Closed // silence takes seconds to notice
 			}
-			all[0].toPeer.Set(state)
-			all[1].toPeer.Set(state)
+			all[0].Cut(state, all[1].Node)
 			goOn()
-			all[0].toPeer.Set(harness.Open)
-			all[1].toPeer.Set(harness.Open)
+			all[0].Cut(harness.Open, all[1].Node)
 		}
 	}
 	stop.Store(true)
@@ -141,7 +139,7 @@ func judge(t *testing.T, all []*balancer, customers []signedUp, earlier int) {
 		owners[c.id] = true
 		for _, b := range all {
 			if got := b.get(row.Name+".app.test", c.key); !strings.HasSuffix(got, fmt.Sprint(" ", row.Name, " ", c.id)) {
-				t.Errorf("%s with its key at %s: %s", row.Name, b.name, got)
+				t.Errorf("%s with its key at %s: %s", row.Name, b.Name, got)
 			}
 		}
 	}

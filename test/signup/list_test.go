@@ -28,7 +28,7 @@ func (b *balancer) as(token, path string) (status int, body string) {
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	return exchange(b.client, req)
+	return harness.Exchange(b.client, req)
 }
 
 // TestWhoCannotWork: a load balancer names the tenants that its peer refuses, with the reason, until that has ended.

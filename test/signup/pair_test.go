@@ -4,11 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -19,10 +15,9 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // balancer is a load balancer whose members answer with their domain, the tenant's name and its ID.
 type balancer struct {
-	*harness.Jetway
-	name, http, conf string
-	toPeer           *harness.Relay
-	operator, client *http.Client
+	*harness.Node
+	conf   string
+	client *http.Client
 }
 
 // options change the configuration.
@@ -46,8 +41,6 @@ func start(t testing.TB, count int, o options) (all []*balancer) {
 		}
 		members = append(members, fmt.Sprintf("{domain: %s, host: 127.0.0.1, http: %d}", domain, m.Port))
 	}
-	address := func() string { return harness.Loopback(harness.FreePort(t)) }
-	peers := []string{address(), address()}
 	if o.directory == "" {
 		o.directory = "store: true"
 	}
@@ -55,19 +48,10 @@ func start(t testing.TB, count int, o options) (all []*balancer) {
 	if strings.Contains(o.directory, "yaml") || strings.Contains(o.directory, "http:") { // Jetway adds no tenants there
 		defaultPlan = ""
 	}
-	for i := range count {
-		b, standby := &balancer{name: fmt.Sprint("lb", i+1), http: address()}, ""
-		if count > 1 {
-			b.toPeer = harness.StartRelay(t, peers[1-i])
-			standby = fmt.Sprintf("standby: {listen: %q, key_file: peer.key, peers: [%q]}", peers[i], b.toPeer.Addr)
-		}
-		b.conf = fmt.Sprintf(`loadbalancer:
-  name: %s
-  listeners: [{address: %q}]
-  admin: {address: %q}
+	for _, n := range harness.NewPeers(t, count).WithRelays().Nodes {
+		text := fmt.Sprintf(`loadbalancer:
   timeouts: {drain: 2s}
 membership: {static: [%s]}
-%s
 %s
 tenants:
   directory: {%s}
@@ -78,11 +62,10 @@ tenants:
 services:
   defaults: {credential: optional}
   app: {hosts: ["*.app.test"], health: {type: none, slow_start: 0s}, domains: {shared: {}, private: {tenant_range: "900-999"}}}
-`, b.name, b.http, address(), strings.Join(members, ", "), standby, o.top, o.directory, defaultPlan)
-		b.Jetway = harness.Start(t, b.conf, append(o.files, harness.Unready(), harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"))...)
-		b.operator, b.client = b.Operator(), &http.Client{Timeout: harness.ClientTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 16}}
-		b.operator.Transport.(*http.Transport).MaxIdleConnsPerHost = 16
-		all = append(all, b)
+`, strings.Join(members, ", "), o.top, o.directory, defaultPlan)
+		n.Start(text, append(o.files, harness.Unready())...)
+		client := &http.Client{Timeout: harness.ClientTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 16}}
+		all = append(all, &balancer{Node: n, conf: n.Config(text), client: client})
 	}
 	settle(t, all...)
 	return all
@@ -92,7 +75,7 @@ services:
 func settle(t testing.TB, all ...*balancer) {
 	t.Helper()
 	for _, b := range all {
-		harness.EventuallyNil(t, "a change at "+b.name+" reaches all", func() error {
+		harness.EventuallyNil(t, "a change at "+b.Name+" reaches all", func() error {
 			if r := b.call("POST", "/stored-tenants", "{}"); r.status != 200 || len(r.Lacking) > 0 {
 				return fmt.Errorf("%d %s", r.status, r.text)
 			}
@@ -120,11 +103,7 @@ type result struct {
 
 // call sends a request to the API. headers has names and values.
 func (b *balancer) call(method, path, body string, headers ...string) (r result) {
-	req, _ := http.NewRequest(method, "http://jetway/api/v1"+path, strings.NewReader(body))
-	for i := 0; i < len(headers); i += 2 {
-		req.Header.Set(headers[i], headers[i+1])
-	}
-	r.status, r.text = exchange(b.operator, req)
+	r.status, r.text = b.Call(method, "/api/v1"+path, body, headers...)
 	json.Unmarshal([]byte(r.text), &r) // the test looks at what it expects
 	return r
 }
@@ -139,26 +118,13 @@ func (b *balancer) must(t testing.TB, method, path, body string, headers ...stri
 	return r
 }
 
-func exchange(client *http.Client, req *http.Request) (status int, body string) {
-	res, err := client.Do(req)
-	if err != nil {
-		return 0, err.Error()
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil {
-		return 0, err.Error()
-	}
-	return res.StatusCode, string(text)
-}
-
 // get returns the body of the member, or else the status.
 func (b *balancer) get(host, key string) string {
-	req, _ := http.NewRequest("GET", "http://"+b.http, nil)
+	req, _ := http.NewRequest("GET", "http://"+b.HTTP, nil)
 	if req.Host = host; key != "" {
 		req.Header.Set("X-Api-Key", key)
 	}
-	status, body := exchange(b.client, req)
+	status, body := harness.Exchange(b.client, req)
 	if status != 200 {
 		return fmt.Sprint(status)
 	}
@@ -170,7 +136,7 @@ func expect(t testing.TB, all []*balancer, host, key, want string) {
 	t.Helper()
 	for _, b := range all {
 		if got := b.get(host, key); got != want {
-			t.Errorf("%s at %s: %q, want %q", host, b.name, got, want)
+			t.Errorf("%s at %s: %q, want %q", host, b.Name, got, want)
 		}
 	}
 }
@@ -180,8 +146,8 @@ func (b *balancer) run(t testing.TB, args ...string) (output string, err error) 
 	ctx, cancel := context.WithTimeout(context.Background(), 20*harness.ClientTimeout)
 	defer cancel()
 	var stderr strings.Builder
-	cmd := exec.CommandContext(ctx, harness.Binary(t), args...)
-	cmd.Dir, cmd.Stderr, cmd.Env = b.Dir, &stderr, append(os.Environ(), "STATE_DIRECTORY="+filepath.Join(b.Dir, "state"), "RUNTIME_DIRECTORY="+b.RuntimeDir)
+	cmd := b.Command(ctx, t, args...)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("%w: %s", err, &stderr)

@@ -146,7 +146,7 @@ func TestRollbackAfterMissedCutover(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
 	all := startWithFile(t, 2)
-	link := func(state harness.Link) { all[0].toPeer.Set(state); all[1].toPeer.Set(state) }
+	link := func(state harness.Link) { all[0].Cut(state, all[1].Node) }
 	id := all[0].commit(all[0].conf + "# changed\n")
 	link(harness.Closed)
 	all[1].mustRun(t, "move", "acme", "--to", "private", "--cutover", "--without", "lb1", "--", "true")

@@ -50,14 +50,14 @@ func TestRepeatsCreateNothing(t *testing.T) {
 		for _, c := range calls {
 			r := send(b, c.request, strings.ReplaceAll(c.body, " ", "\n"))
 			if r.status != 200 || r.Key != "" || strings.Contains(r.text, `"token"`) || len(r.Lacking) > 0 {
-				t.Errorf("the repeat of %s at %s gives %d %s", c.request, b.name, r.status, r.text)
+				t.Errorf("the repeat of %s at %s gives %d %s", c.request, b.Name, r.status, r.text)
 			}
 			if r := send(b, c.request, c.other); r.status != 422 || r.Field != idempotencyKey {
-				t.Errorf("%s with another body at %s gives %d %s", c.request, b.name, r.status, r.text)
+				t.Errorf("%s with another body at %s gives %d %s", c.request, b.Name, r.status, r.text)
 			}
 		}
 		if now := state(); now != before {
-			t.Errorf("the repeats at %s have changed\n%s\nto\n%s", b.name, before, now)
+			t.Errorf("the repeats at %s have changed\n%s\nto\n%s", b.Name, before, now)
 		}
 	}
 	repeatAt(all[0])

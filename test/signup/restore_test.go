@@ -46,7 +46,7 @@ func TestHostIsTakenAcrossPartition(t *testing.T) {
 	harness.Parallel(t)
 	all := start(t, 2, options{})
 	all[0].must(t, "POST", "/tenants", `{"name": "acme", "id": 5}`)
-	link := func(state harness.Link) { all[0].toPeer.Set(state); all[1].toPeer.Set(state) }
+	link := func(state harness.Link) { all[0].Cut(state, all[1].Node) }
 	link(harness.Closed)
 	if r := all[0].call("PUT", "/tenants/acme/hosts/shop.acme.test", ""); r.status != 201 {
 		t.Fatal(r.text)
@@ -66,8 +66,7 @@ func TestCutOffPeerClaimsNothing(t *testing.T) {
 	harness.Parallel(t)
 	all, hash := start(t, 2, options{}), strings.Repeat("1", 64)
 	all[0].must(t, "POST", "/tenants", `{"name": "acme"}`)
-	all[0].toPeer.Set(harness.Closed)
-	all[1].toPeer.Set(harness.Closed)
+	all[0].Cut(harness.Closed, all[1].Node)
 	harness.Eventually(t, "lb2 says how to revoke the key", func() bool {
 		r := all[1].call("DELETE", "/tenants/acme/keys/"+hash, "")
 		return r.status == 503 && strings.Contains(r.text, hash+"/revoke")
@@ -88,7 +87,7 @@ func TestListsAreReplacedAcrossPartition(t *testing.T) {
 	harness.Parallel(t)
 	all := start(t, 2, options{})
 	all[0].must(t, "POST", "/tenants", `{"name": "acme", "id": 5}`)
-	link := func(state harness.Link) { all[0].toPeer.Set(state); all[1].toPeer.Set(state) }
+	link := func(state harness.Link) { all[0].Cut(state, all[1].Node) }
 	link(harness.Closed)
 	all[0].call("PATCH", "/tenants/acme", `{"hosts": [{"host": "shop.acme.test"}], "issuer_ids": ["org_1"], "set": ["tenant_rate=500", "weight=7"]}`)
 	contains(t, all[0].call("GET", "/tenants/acme", "").text, "shop.acme.test", "org_1", "tenant_rate")

@@ -322,7 +322,7 @@ func TestPauseAfterRename(t *testing.T) {
 	b.mustRun(t, "reload")
 	b.must(t, "POST", "/tenants", `{"name": "acme"}`)
 	b.must(t, "POST", "/tenants", `{"name": "other"}`)
-	harness.Dial(t, b.http).Send("POST /db HTTP/1.1\r\nHost: acme.app.test\r\nContent-Length: 0\r\n\r\n")
+	harness.Dial(t, b.HTTP).Send("POST /db HTTP/1.1\r\nHost: acme.app.test\r\nContent-Length: 0\r\n\r\n")
 	harness.Eventually(t, "the member has the write", func() bool { return len(m.Requests()) == 1 })
 	b.must(t, "PATCH", "/tenants/acme", `{"name": "beta"}`)
 	b.must(t, "POST", "/tenants/other/pause", "")
