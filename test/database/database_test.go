@@ -85,7 +85,7 @@ func TestAllPodsEnd(t *testing.T) {
 	d := f.start()
 	check(d)
 	d.expect(1, "small", small, 429)
-	if bill := d.expectBill("acme", 10); len(bill.Warnings) != 1 || !strings.Contains(bill.Warnings[0], c.name) {
+	if bill := d.expectBill("acme", 10); len(bill.Warnings) != 1 || !strings.Contains(bill.Warnings[0], c.Name) {
 		t.Errorf("warnings: %q", bill.Warnings)
 	}
 	if last, _ := d.signUp("last", ""); last <= next { // although a dead pod is listed
@@ -124,14 +124,12 @@ func TestNewPodWithoutTenants(t *testing.T) {
 	pg := begin(t)
 	relay := harness.StartRelay(t, harness.Loopback(pg.Port))
 	relay.Set(harness.Closed)
-	p := &pod{t: t, name: "pod"}
-	p.Jetway = harness.Start(t, fmt.Sprintf(`loadbalancer: {listeners: [{address: "127.0.0.1:0"}], admin: {address: %q}}
-store: postgres://jetway@%s/jetway?sslmode=disable
+	p := &pod{t: t, Node: harness.NewFleet(t).Add("")}
+	p.Start(fmt.Sprintf(`store: postgres://jetway@%s/jetway?sslmode=disable
 services: {app: {hosts: [app.test], health: {type: none}, members: ["127.0.0.1:1"]}}
-`, harness.Loopback(harness.FreePort(t)), relay.Addr), harness.Unready())
-	p.operator = p.Operator()
+`, relay.Addr), harness.Unready())
 	p.awaitStatus("until it can read the database", true)
-	if p.isReady() {
+	if p.IsReady() {
 		t.Error("a new pod is ready without any records")
 	}
 	if bill := p.must("GET", "/usage?from=2020-01", ""); len(bill.Missing) == 0 {
@@ -166,7 +164,7 @@ func TestDatabaseDown(t *testing.T) {
 
 	c := f.launch()
 	c.awaitStatus("serves no tenant until it can read the database", true)
-	if c.isReady() {
+	if c.IsReady() {
 		t.Error("a new pod is ready without any records")
 	}
 	c.Kill()
@@ -205,7 +203,7 @@ func TestSiteGetsName(t *testing.T) {
 		return b.call("POST", "/reload", "")
 	}
 	b.awaitStatus("sites.eu.stored_as", true)
-	if b.isReady() {
+	if b.IsReady() {
 		t.Error("it is ready without the orders of its site")
 	}
 	reload(site("eu", step))
@@ -223,13 +221,7 @@ func TestSiteGetsName(t *testing.T) {
 
 // TestStoppedPeerOfSite: the database answers for it, although nothing says which address in sites it has.
 func TestStoppedPeerOfSite(t *testing.T) {
-	f := newFleet(t, begin(t).DSN())
-	links := []string{harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))}
-	var all []*pod
-	for _, link := range links {
-		f.more = fmt.Sprintf("site: eu\n  site_link: {listen: %q, key_file: site.key}\n  sites: {eu: {balancers: [%q, %q]}}", link, links[0], links[1])
-		all = append(all, f.launch())
-	}
+	all := newFleet(t, begin(t).DSN()).launchAt("eu", "eu")
 	settle(all...)
 	_, key := all[0].signUp("acme", "")
 	all[1].expect(2, "acme", key, 200)
@@ -325,13 +317,13 @@ func TestOlderFolder(t *testing.T) {
 	harness.EventuallyNil(t, "a backup", func() error { os.RemoveAll(backup); return os.CopyFS(backup, os.DirFS(a.state())) })
 	a.expect(10, "acme", key, 200)
 	a.Stop()
-	a.WriteFile(t, "loadbalancer.conf", strings.Replace(a.conf, "name: "+a.name, "name: renamed", 1)+f.store)
-	a.name = "renamed"
+	a.WriteFile(t, "loadbalancer.conf", strings.Replace(a.conf, "name: "+a.Name, "name: renamed", 1)+f.store)
+	a.Name = "renamed"
 	if err := os.Rename(backup, a.state()); err != nil {
 		t.Fatal(err)
 	}
 	a.StartAgain(t)
-	a.Name = a.name
+	a.Jetway.Name = a.Name
 	a.awaitReady().expect(2, "acme", key, 200)
 	a.expectBill("acme", 13)
 	if out, err := a.Upgrade(t); err != nil {
@@ -354,9 +346,9 @@ func TestOlderFolder(t *testing.T) {
 func TestOneNameOnce(t *testing.T) {
 	pg := begin(t)
 	var all []*pod
+	f := newFleet(t, pg.DSN())
 	for i := range 3 {
-		f := newFleet(t, pg.DSN())
-		f.started = i
+		clear(f.gossip) // so that the pods do not find each other
 		all = append(all, f.start())
 		if i == 0 {
 			settle(all[0])
@@ -430,20 +422,13 @@ func TestMistakes(t *testing.T) {
 // TestSites: sites that share a database get the orders that are for all, also without their link, and each has its own bill.
 func TestSites(t *testing.T) {
 	pg := begin(t)
-	var all []*pod
-	links := []string{harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))}
-	relays := []*harness.Relay{harness.StartRelay(t, links[0]), harness.StartRelay(t, links[1])}
-	for i, site := range []string{"eu", "us"} {
-		f := newFleet(t, pg.DSN())
-		f.started = i
-		f.more = fmt.Sprintf("site: %s\n  site_link: {listen: %q, key_file: site.key}\n  sites: {eu: {balancers: [%q]}, us: {balancers: [%q]}}", site, links[i], relays[0].Addr, relays[1].Addr)
-		all = append(all, f.launch())
-	}
+	f := newFleet(t, pg.DSN())
+	f.WithRelays()
+	all := f.launchAt("eu", "us")
 	settle(all...)
 	eu, us := all[0], all[1]
 	harness.Eventually(t, "the database can decide", func() bool { return canDecide(t, pg) })
-	relays[0].Set(harness.Closed)
-	relays[1].Set(harness.Closed)
+	eu.Cut(harness.Closed, us.Node)
 	_, key := eu.signUp("acme", "")
 	eu.must("POST", "/services/app/maintenance/on", "")
 	us.must("POST", "/stored-tenants", "{}") // it reads the database

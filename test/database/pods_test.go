@@ -3,15 +3,12 @@ package database
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -23,25 +20,25 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // fleet starts load balancers that find each other by gossip, as pods do. Each has a new name and an empty folder.
 type fleet struct {
-	t       testing.TB
-	store   string // the line of the configuration
-	more    string // lines of the section loadbalancer
-	member  int
-	gossip  []string
-	started int
+	*harness.Fleet
+	t      testing.TB
+	store  string // the line of the configuration
+	more   string // lines of the section loadbalancer
+	member int
+	gossip map[string][]string // by site
 }
 
 type pod struct {
-	*harness.Jetway
-	t                testing.TB
-	name, http, conf string // conf lacks the line for the store
-	operator         *http.Client
+	*harness.Node
+	t    testing.TB
+	conf string // lacks the line for the store
 }
 
 func newFleet(t testing.TB, dsn string) *fleet {
-	f := &fleet{t: t, member: harness.StartMember(t, "m", func(c *harness.MemberConn, r *harness.Request) {
+	f := &fleet{Fleet: harness.NewFleet(t), t: t, gossip: map[string][]string{}}
+	f.member = harness.StartMember(t, "m", func(c *harness.MemberConn, r *harness.Request) {
 		c.Send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
-	}).Port}
+	}).Port
 	f.use(dsn)
 	return f
 }
@@ -53,21 +50,32 @@ func (f *fleet) use(dsn string) {
 }
 
 // launch does not wait for the pod.
-func (f *fleet) launch() *pod {
-	address := func() string { return harness.Loopback(harness.FreePort(f.t)) }
-	f.gossip = append(f.gossip, fmt.Sprintf("%q", address()))
-	f.started++
-	p := &pod{t: f.t, name: fmt.Sprint("pod", f.started), http: address()}
-	p.conf = fmt.Sprintf(`loadbalancer:
-  name: %s
-  listeners: [{address: %q}]
-  admin: {address: %q}
+func (f *fleet) launch() *pod { return f.launchAt("")[0] }
+
+// launchAt launches a pod at each site in the list.
+func (f *fleet) launchAt(sites ...string) (all []*pod) {
+	for _, site := range sites {
+		n := f.Add(site)
+		n.Name, n.Unlisted = fmt.Sprint("pod", len(f.Nodes)), true
+		all = append(all, &pod{Node: n, t: f.t})
+	}
+	for _, p := range all {
+		text := f.config(p.Site)
+		p.conf = p.Config(text)
+		p.Start(text+f.store, harness.Unready())
+	}
+	return all
+}
+
+func (f *fleet) config(site string) string {
+	own := strconv.Quote(harness.Loopback(harness.FreePort(f.t)))
+	f.gossip[site] = append(f.gossip[site], own)
+	return fmt.Sprintf(`loadbalancer:
   timeouts: {drain: 1s}
   %s
 membership:
   gossip: {bind: %s, join: [%s]}
   static: [{domain: shared, host: 127.0.0.1, http: %d}]
-standby: {listen: %q, key_file: peer.key}
 tenants:
   directory: {store: true}
   identify: [{api_key: {header: X-Api-Key}}, {host: "{tenant}.app.test"}]
@@ -77,11 +85,7 @@ tenants:
 services:
   defaults: {credential: optional}
   app: {hosts: ["*.app.test"], health: {type: none, slow_start: 0s}, domains: {shared: {}}}
-`, p.name, p.http, address(), f.more, f.gossip[len(f.gossip)-1], strings.Join(f.gossip, ", "), f.member, address())
-	p.Jetway = harness.Start(f.t, p.conf+f.store, harness.Unready(), harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"),
-		harness.WithFile("site.key", "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=\n"))
-	p.operator = p.Operator()
-	return p
+`, f.more, own, strings.Join(f.gossip[site], ", "), f.member)
 }
 
 func (f *fleet) start() *pod {
@@ -91,28 +95,15 @@ func (f *fleet) start() *pod {
 
 func (p *pod) awaitReady() *pod {
 	p.t.Helper()
-	harness.Eventually(p.t, p.name+" is ready", func() bool {
-		select {
-		case <-p.Gone():
-			p.t.Fatalf("%s has ended", p.name)
-		default:
-		}
-		return p.isReady()
-	})
+	p.AwaitReady()
 	return p
-}
-
-func (p *pod) isReady() bool {
-	req, _ := http.NewRequest("GET", "http://jetway/ready", nil)
-	status, _ := exchange(p.operator, req)
-	return status == 200
 }
 
 // settle waits until an order of each reaches all, and the database.
 func settle(all ...*pod) {
 	for _, p := range all {
 		p.t.Helper()
-		harness.EventuallyNil(p.t, "an order of "+p.name+" reaches all", func() error {
+		harness.EventuallyNil(p.t, "an order of "+p.Name+" reaches all", func() error {
 			if r := p.call("POST", "/stored-tenants", "{}"); r.status != 200 || len(r.Lacking) > 0 || r.NotInDatabase {
 				return fmt.Errorf("%d %s", r.status, r.text)
 			}
@@ -135,8 +126,7 @@ type result struct {
 }
 
 func (p *pod) call(method, path, body string) (r result) {
-	req, _ := http.NewRequest(method, "http://jetway/api/v1"+path, strings.NewReader(body))
-	r.status, r.text = exchange(p.operator, req)
+	r.status, r.text = p.Call(method, "/api/v1"+path, body)
 	json.Unmarshal([]byte(r.text), &r) // the test looks at what it expects
 	return r
 }
@@ -145,7 +135,7 @@ func (p *pod) must(method, path, body string) result {
 	p.t.Helper()
 	r := p.call(method, path, body)
 	if r.status/100 != 2 {
-		p.t.Fatalf("%s %s at %s: %d %s", method, path, p.name, r.status, r.text)
+		p.t.Fatalf("%s %s at %s: %d %s", method, path, p.Name, r.status, r.text)
 	}
 	return r
 }
@@ -156,37 +146,24 @@ func (p *pod) signUp(name, fields string) (id int64, key result) {
 	return p.must("POST", "/tenants", fmt.Sprintf(`{"name": %q%s}`, name, fields)).ID, p.must("POST", "/tenants/"+name+"/keys", "{}")
 }
 
-func exchange(client *http.Client, req *http.Request) (status int, body string) {
-	res, err := client.Do(req)
-	if err != nil {
-		return 0, err.Error()
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil {
-		return 0, err.Error()
-	}
-	return res.StatusCode, string(text)
-}
-
 // expect sends n requests with a key.
 func (p *pod) expect(n int, tenant string, key result, want int) {
 	p.t.Helper()
 	for range n {
 		if got := p.get(tenant, key); got != want {
-			p.t.Fatalf("%s at %s: %d, want %d", tenant, p.name, got, want)
+			p.t.Fatalf("%s at %s: %d, want %d", tenant, p.Name, got, want)
 		}
 	}
 }
 
 // get returns the status, or 0. It waits until the connection is closed, because a refusal is counted only after it is sent.
 func (p *pod) get(tenant string, key result) int {
-	req, _ := http.NewRequest("GET", "http://"+p.http, nil)
+	req, _ := http.NewRequest("GET", "http://"+p.HTTP, nil)
 	req.Host, req.Close = tenant+".app.test", true
 	if key.Key != "" {
 		req.Header.Set("X-Api-Key", key.Key)
 	}
-	conn, err := net.DialTimeout("tcp", p.http, harness.ClientTimeout)
+	conn, err := net.DialTimeout("tcp", p.HTTP, harness.ClientTimeout)
 	if err != nil {
 		return 0
 	}
@@ -209,7 +186,7 @@ func (p *pod) expectBill(tenant string, want int) result {
 	p.t.Helper()
 	r := p.must("GET", "/usage?from=2020-01&tenant="+tenant, "")
 	if r.Total.Requests != want || len(r.Missing) > 0 {
-		p.t.Fatalf("the bill of %s at %s, want %d requests: %s", tenant, p.name, want, r.text)
+		p.t.Fatalf("the bill of %s at %s, want %d requests: %s", tenant, p.Name, want, r.text)
 	}
 	return r
 }
@@ -217,7 +194,7 @@ func (p *pod) expectBill(tenant string, want int) result {
 // awaitStatus waits until "jetway status" has a text, and returns all that it says.
 func (p *pod) awaitStatus(text string, has bool) (out string) {
 	p.t.Helper()
-	harness.EventuallyNil(p.t, fmt.Sprintf("the status of %s has %q: %t", p.name, text, has), func() error {
+	harness.EventuallyNil(p.t, fmt.Sprintf("the status of %s has %q: %t", p.Name, text, has), func() error {
 		if out = p.call("GET", "/overview", "").text; strings.Contains(out, text) != has || !strings.Contains(out, "schema_version") {
 			return fmt.Errorf("%s", out)
 		}
@@ -227,20 +204,9 @@ func (p *pod) awaitStatus(text string, has bool) (out string) {
 }
 
 // run runs jetway in the folder of the pod, and returns both outputs.
-func (p *pod) run(args ...string) (output string, err error) {
-	return p.runFor(3*harness.ClientTimeout, args...)
-}
+func (p *pod) run(args ...string) (output string, err error) { return p.Run(p.t, args...) }
 
-func (p *pod) runFor(limit time.Duration, args ...string) (output string, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, harness.Binary(p.t), args...)
-	cmd.Dir, cmd.Env = p.Dir, append(os.Environ(), "STATE_DIRECTORY="+filepath.Dir(p.state()), "RUNTIME_DIRECTORY="+p.RuntimeDir)
-	out, err := harness.Output(cmd)
-	return string(out), err
-}
-
-func (p *pod) state() string { return filepath.Join(p.Dir, "state", p.name) }
+func (p *pod) state() string { return p.StateDir(p.Name) }
 
 func requestsIn(t testing.TB, pg *harness.Database, tenant string) string {
 	t.Helper()

@@ -36,7 +36,7 @@ func TestRestore(t *testing.T) {
 
 	pg.Restore(t, backup)
 	d := f.start()
-	if _, err := d.run("peers", "forget", a.name); err != nil {
+	if _, err := d.run("peers", "forget", a.Name); err != nil {
 		t.Fatal(err)
 	}
 	settle(d)
@@ -107,7 +107,7 @@ func TestRestoreAfterForget(t *testing.T) {
 	b.expect(3, "acme", key, 200)
 	a.expectBill("acme", 3)
 	b.Kill()
-	a.must("POST", "/peers/"+b.name+"/forget", "")
+	a.must("POST", "/peers/"+b.Name+"/forget", "")
 	const lost = "has lost what"
 	if r := a.expectBill("acme", 3); strings.Contains(r.text, lost) {
 		t.Error(r.text)

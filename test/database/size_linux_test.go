@@ -36,7 +36,8 @@ func BenchmarkSize(b *testing.B) {
 			}
 			first.WriteFile(b, "all.csv", file.String())
 			imported := seconds(func() {
-				if out, err := first.runFor(time.Hour, "tenants", "import", "all.csv"); err != nil {
+				cmd := first.Command(b.Context(), b, "tenants", "import", "all.csv")
+				if out, err := harness.Output(cmd); err != nil {
 					b.Fatal(out)
 				}
 				settle(first)
@@ -99,7 +100,7 @@ func BenchmarkUsage(b *testing.B) {
 		fmt.Fprintf(&file, "customer-%07d,%d,true\n", i, 1000+i)
 	}
 	p.WriteFile(b, "all.csv", file.String())
-	if out, err := p.runFor(time.Hour, "tenants", "import", "all.csv"); err != nil {
+	if out, err := harness.Output(p.Command(b.Context(), b, "tenants", "import", "all.csv")); err != nil {
 		b.Fatal(out)
 	}
 	var ofDatabase, ofJetway, slowest float64
@@ -110,7 +111,7 @@ func BenchmarkUsage(b *testing.B) {
 		var clients sync.WaitGroup
 		for first := range 4 {
 			clients.Go(func() {
-				c := harness.Dial(b, p.http)
+				c := harness.Dial(b, p.HTTP)
 				for i := first; i < tenants; i += 4 {
 					c.Send(fmt.Sprintf("GET / HTTP/1.1\r\nHost: customer-%07d.app.test\r\n\r\n", i))
 					if a, err := c.Await("GET", harness.ClientTimeout); err != nil || a.Status != 200 {
