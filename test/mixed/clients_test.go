@@ -22,9 +22,9 @@ func (s *site) visit(ctx context.Context, r *rand.Rand, number int) {
 	client := &http.Client{Transport: transport, Timeout: harness.ClientTimeout}
 	for ctx.Err() == nil && !s.t.Failed() {
 		b := s.balancers[r.IntN(2)]
-		url := map[bool]string{false: "http://" + b.http, true: "https://" + b.https}[isSecure]
+		url := map[bool]string{false: "http://" + b.HTTP, true: "https://" + b.https}[isSecure]
 		if err := s.request(client, r, url, s.slots[r.IntN(len(s.slots))]); err != nil {
-			s.t.Errorf("%s, client %d at %s: %v", time.Now().Format(time.TimeOnly+".000"), number, b.name, err)
+			s.t.Errorf("%s, client %d at %s: %v", time.Now().Format(time.TimeOnly+".000"), number, b.Name, err)
 		}
 		s.requests.Add(1)
 		time.Sleep(time.Duration(r.IntN(40)) * time.Millisecond)

@@ -90,7 +90,7 @@ func (s *site) change(f func()) {
 func (s *site) reload() {
 	s.change(func() { s.generation++ })
 	for _, b := range s.balancers {
-		b.WriteFile(s.t, "loadbalancer.conf", s.config(b))
+		b.WriteFile(s.t, "loadbalancer.conf", b.Config(s.config(b)))
 		b.run(s.t, "reload")
 	}
 }

@@ -66,7 +66,7 @@ func TestMixed(t *testing.T) {
 		return
 	}
 	for _, b := range s.balancers {
-		harness.EventuallyNil(t, "the bill of "+b.name+" is exact", func() error { return s.checkBill(b, began) })
+		harness.EventuallyNil(t, "the bill of "+b.Name+" is exact", func() error { return s.checkBill(b, began) })
 	}
 	if lasts >= 30*time.Minute {
 		judgeGrowth(t, samples)
@@ -110,7 +110,7 @@ func (s *site) sample() sample {
 		now[name], _ = strconv.ParseFloat(b.Metric(metric), 64)
 	}
 	now["heap"] /= 2 // what the last collection has left
-	filepath.WalkDir(filepath.Join(b.Dir, "state", b.name, "store"), func(_ string, e fs.DirEntry, err error) error {
+	filepath.WalkDir(filepath.Join(b.Dir, "state", b.Name, "store"), func(_ string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return nil // Jetway has just replaced it
 		} else if info, err := e.Info(); err == nil && !e.IsDir() {

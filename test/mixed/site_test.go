@@ -7,10 +7,8 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -41,8 +39,8 @@ type site struct {
 }
 
 type balancer struct {
-	*harness.Jetway
-	name, http, https, admin, peer string
+	*harness.Node
+	https string
 }
 
 // account is what a tenant has used, as its clients and the members have counted it.
@@ -60,13 +58,10 @@ func startSite(t *testing.T) *site {
 		s.members = append(s.members, s.startMember(domain))
 	}
 	s.writeMembers()
-	address := func() string { return harness.Loopback(harness.FreePort(t)) }
-	for i := range s.balancers {
-		s.balancers[i] = &balancer{name: fmt.Sprint("lb", i+1), http: address(), https: address(), admin: address(), peer: address()}
-	}
-	for _, b := range s.balancers {
-		b.Jetway = harness.Start(t, s.config(b), harness.Unready(), harness.WithFile("site.crt", certPEM), harness.WithFile("site.key", keyPEM),
-			harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"))
+	for i, n := range harness.NewPeers(t, 2).Nodes {
+		s.balancers[i] = &balancer{Node: n, https: harness.Loopback(harness.FreePort(t))}
+		n.Start(s.config(s.balancers[i]), harness.Unready(),
+			harness.WithFile("web.crt", certPEM), harness.WithFile("web.key", keyPEM))
 	}
 	s.awaitMembers()
 	return s
@@ -76,13 +71,10 @@ func (s *site) config(b *balancer) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return fmt.Sprintf(`loadbalancer:
-  name: %s
   listeners:
-    - {name: http, address: %q}
-    - {name: https, address: %q, tls: {certificates: [{cert_file: site.crt, key_file: site.key}]}}
-  admin: {address: %q}
+    - {name: http, address: "@HTTP"}
+    - {name: https, address: %q, tls: {certificates: [{cert_file: web.crt, key_file: web.key}]}}
   usage: {period: 10m}
-standby: {listen: %q, key_file: peer.key, peers: [%q, %q]}
 membership: {exec: [{command: [cat, %q], interval: 1s}]}
 tenants:
   directory: {store: true}
@@ -97,7 +89,7 @@ services:
     health: {type: none, slow_start: 0s}
     domains: {%s: {tenant_range: "*"}, %s: {tenant_range: none}, private: {tenant_range: none}}
   api: {hosts: ["*.api.test"], domains: [web]}
-`, b.name, b.http, b.https, b.admin, b.peer, s.balancers[0].peer, s.balancers[1].peer, s.membersFile, s.generation, s.current, other(s.current))
+`, b.https, s.membersFile, s.generation, s.current, other(s.current))
 }
 
 func other(domain string) string {
@@ -109,29 +101,19 @@ func other(domain string) string {
 
 // call sends a request to the admin API, and reads the response into result.
 func (b *balancer) call(method, path, body string, result any, headers ...string) error {
-	req, _ := http.NewRequest(method, "http://jetway/api/v1"+path, strings.NewReader(body))
-	for i := 0; i < len(headers); i += 2 {
-		req.Header.Set(headers[i], headers[i+1])
+	status, text := b.Call(method, "/api/v1"+path, body, headers...)
+	if status/100 != 2 {
+		return fmt.Errorf("%s %s at %s: %d %s", method, path, b.Name, status, text)
 	}
-	res, err := b.Operator().Do(req)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil || res.StatusCode/100 != 2 {
-		return fmt.Errorf("%s %s at %s: %s %v %s", method, path, b.name, res.Status, err, text)
-	}
-	return json.Unmarshal(text, result)
+	return json.Unmarshal([]byte(text), result)
 }
 
 // run runs a command, and repeats it while it fails, as an operator would during an upgrade.
 func (b *balancer) run(t *testing.T, args ...string) {
 	harness.EventuallyNil(t, fmt.Sprint("jetway ", args), func() error {
-		cmd := exec.Command(harness.Binary(t), append(args, "--admin", "unix:"+b.Socket())...)
-		out, err := harness.Output(cmd)
+		out, err := b.Run(t, append(args, "--admin", "unix:"+b.Socket())...)
 		if err != nil {
-			t.Logf("jetway %v at %s: %v: %s", args, b.name, err, out)
+			t.Logf("jetway %v at %s: %v: %s", args, b.Name, err, out)
 		}
 		return err
 	})
@@ -192,7 +174,7 @@ func (s *site) writeMembers() {
 // awaitMembers waits until both load balancers list just the members of the file.
 func (s *site) awaitMembers() {
 	for _, b := range s.balancers {
-		harness.EventuallyNil(s.t, b.name+" has the members", func() error {
+		harness.EventuallyNil(s.t, b.Name+" has the members", func() error {
 			var list struct{ Members []struct{ ID string } }
 			if err := b.call("GET", "/members", "", &list); err != nil {
 				return err
