@@ -133,9 +133,9 @@ func keygen(t *testing.T, kind string) string {
 }
 
 type balancer struct {
-	*harness.Jetway
-	port           int
-	config, binary string
+	*harness.Node
+	t      *testing.T
+	config string
 }
 
 // site has one load balancer or two peers. The tenants t1, t2 and so on have the plan free.
@@ -167,48 +167,37 @@ func start(t *testing.T, o options) *site {
 	for i := range max(o.tenants, 5) {
 		fmt.Fprintf(&tenants, "t%d,%[1]d,true,free\n", i+1)
 	}
-	standby, key := []string{""}, ""
+	fleet := harness.NewPeers(t, 1)
 	if o.peers {
-		const form = `standby: {listen: "127.0.0.1:%d", peers: ["127.0.0.1:%d"], key_file: peer.key}`
-		a, b := harness.FreePort(t), harness.FreePort(t)
-		standby, key = []string{fmt.Sprintf(form, a, b), fmt.Sprintf(form, b, a)}, keygen(t, "peer")
+		fleet.Add("")
 	}
-	for i := range standby {
-		lb := &balancer{port: harness.FreePort(t), binary: harness.Binary(t)}
-		lb.config = fmt.Sprintf(`loadbalancer:
-  name: lb%d
+	for _, n := range fleet.Nodes {
+		text := fmt.Sprintf(`loadbalancer:
   state_dir: %s
-  listeners: [{name: http, address: "127.0.0.1:%d", public_port: 80}]
-  admin: {address: "127.0.0.1:%d"}
+  listeners: [{name: http, address: "@HTTP", public_port: 80}]
   webhooks: {url: "%s/hooks", secret_file: webhook.secret%s}
   %s
-%s
 membership:
-  static: [{id: a, domain: old, host: 127.0.0.1, http: %s}, {id: b, domain: new, host: 127.0.0.1, http: %[9]s}]
+  static: [{id: a, domain: old, host: 127.0.0.1, http: %s}, {id: b, domain: new, host: 127.0.0.1, http: %[5]s}]
 tenants:
   directory: {file: tenants.csv}
   plans: {free: {%s}}
 services:
   shop: {hosts: [shop.test], domains: {old: {%s}, new: {tenant_range: none}}}
   blog: {hosts: [blog.test], domains: {blog: {}}, rules: [{respond: 200}]}
-`, i, t.TempDir(), lb.port, harness.FreePort(t), s.URL, o.hook, o.top, standby[i], member.URL[strings.LastIndex(member.URL, ":")+1:], o.plan, o.domain)
-		lb.Jetway = harness.Start(t, lb.config, harness.WithFile("peer.key", key), harness.WithFile("webhook.secret", s.secret), harness.WithFile("tenants.csv", tenants.String()))
-		s.lbs = append(s.lbs, lb)
+`, t.TempDir(), s.URL, o.hook, o.top, member.URL[strings.LastIndex(member.URL, ":")+1:], o.plan, o.domain)
+		n.Start(text, harness.WithFile("webhook.secret", s.secret), harness.WithFile("tenants.csv", tenants.String()))
+		s.lbs = append(s.lbs, &balancer{Node: n, t: t, config: n.Config(text)})
 	}
 	return s
 }
 
 // get returns the status of a request of a tenant; 0: it has failed.
 func (b *balancer) get(service string, tenant int, path string) int {
-	r, _ := http.NewRequest("GET", fmt.Sprintf("http://127.0.0.1:%d/t/t%d/%s", b.port, tenant, path), nil)
+	r, _ := http.NewRequest("GET", fmt.Sprintf("http://%s/t/t%d/%s", b.HTTP, tenant, path), nil)
 	r.Host = service + ".test"
-	resp, err := http.DefaultClient.Do(r)
-	if err != nil {
-		return 0
-	}
-	defer resp.Body.Close()
-	io.Copy(io.Discard, resp.Body)
-	return resp.StatusCode
+	status, _ := harness.Exchange(http.DefaultClient, r)
+	return status
 }
 
 func (b *balancer) use(t *testing.T, tenant, requests int) {
@@ -224,13 +213,8 @@ func (b *balancer) use(t *testing.T, tenant, requests int) {
 func (b *balancer) order(t *testing.T, path string) {
 	t.Helper()
 	harness.EventuallyNil(t, path, func() error {
-		resp, err := b.Operator().Post("http://localhost/api/v1"+path, "", nil)
-		if err != nil {
-			return err
-		}
-		defer resp.Body.Close()
-		if body, _ := io.ReadAll(resp.Body); resp.StatusCode != 200 {
-			return fmt.Errorf("status %d: %s", resp.StatusCode, body)
+		if status, body := b.Call("POST", "/api/v1"+path, ""); status != 200 {
+			return fmt.Errorf("status %d: %s", status, body)
 		}
 		return nil
 	})
@@ -251,8 +235,8 @@ func (b *balancer) endCutover(t *testing.T, tenant int, verb string) string {
 }
 
 func (b *balancer) run(args ...string) string {
-	out, _ := harness.Output(exec.Command(b.binary, append(args, "--admin", "unix:"+b.Socket())...)) // its text says enough
-	return string(out)
+	out, _ := b.Run(b.t, append(args, "--admin", "unix:"+b.Socket())...) // its text says enough
+	return out
 }
 
 func (s *site) metric(b *balancer, name string) string {
