@@ -2,10 +2,8 @@
 package certificates
 
 import (
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/base64"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -27,30 +25,27 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // site is a load balancer that gets its certificates from pebble.
 type site struct {
-	name                      string
-	http, tls, admin, standby int
-	member                    *harness.TestMember
-	hosts                     string
-	acme                      string // more keys of the section acme
-	files                     string // keys of tls
-	more                      string // more sections
-	stateDir                  string
+	name             string
+	http, tls, admin int
+	member           *harness.TestMember
+	hosts            string
+	acme             string // more keys of the section acme
+	files            string // keys of tls
+	more             string // more sections
+	stateDir         string
 }
 
 func newSite(t testing.TB, name string) *site {
-	return &site{name: name, http: harness.FreePort(t), tls: harness.FreePort(t), admin: harness.FreePort(t), standby: harness.FreePort(t),
+	return &site{name: name, http: harness.FreePort(t), tls: harness.FreePort(t), admin: harness.FreePort(t),
 		member: harness.StartMember(t, name, nil), hosts: "shop.test", stateDir: filepath.Join(t.TempDir(), "state")}
 }
 
 // newPair returns two load balancers that are peers. The first one orders.
 func newPair(t testing.TB) (a, b *site, key harness.Option) {
 	a, b = newSite(t, "a"), newSite(t, "b")
-	var secret [32]byte
-	rand.Read(secret[:])
-	for _, p := range [][2]*site{{a, b}, {b, a}} {
-		p[0].more = fmt.Sprintf("standby: {listen: \"127.0.0.1:%d\", key_file: peer.key, peers: [%q]}\n", p[0].standby, harness.Loopback(p[1].standby))
-	}
-	return a, b, harness.WithFile("peer.key", base64.StdEncoding.EncodeToString(secret[:])+"\n")
+	peers := harness.NewPeers(t, 2).Nodes
+	a.more, b.more = peers[0].Standby(), peers[1].Standby()
+	return a, b, harness.WithKeys()
 }
 
 func (s *site) start(t testing.TB, p *harness.Pebble, opts ...harness.Option) *harness.Jetway {

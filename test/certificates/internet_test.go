@@ -3,7 +3,6 @@ package certificates
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -201,19 +200,11 @@ tenants:
 // call uses the admin API, and decodes the response.
 func call[T any](t testing.TB, j *harness.Jetway, method, path, body string) (v T, status int) {
 	t.Helper()
-	req, _ := http.NewRequest(method, "http://localhost/api/v1"+path, strings.NewReader(body))
-	client := j.Operator()
-	client.Timeout = time.Minute
-	res, err := client.Do(req)
-	if err != nil {
-		t.Fatal(err)
+	status, text := j.Call(method, "/api/v1"+path, body)
+	if err := json.Unmarshal([]byte(text), &v); err != nil {
+		t.Fatalf("%s %s: %d %s", method, path, status, text)
 	}
-	defer res.Body.Close()
-	text, _ := io.ReadAll(res.Body)
-	if err := json.Unmarshal(text, &v); err != nil {
-		t.Fatalf("%s %s: %d %s", method, path, res.StatusCode, text)
-	}
-	return v, res.StatusCode
+	return v, status
 }
 
 // awaitState waits until a host of acme has a state, and a reason with these words.

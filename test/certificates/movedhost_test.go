@@ -29,10 +29,10 @@ func TestCheckOfMovedHost(t *testing.T) {
 		}
 	})
 	var both [2]*harness.Jetway
-	for i := range both {
-		both[i] = harness.Start(t, in.config(i+1, "", `directory: {timeout: 10s, http: {url: "http://127.0.0.1:7100/{tenant}", hosts_url: "http://127.0.0.1:7100/hosts/{host}"}}`)+
-			fmt.Sprintf("standby: {listen: \"127.0.0.1:700%d\", key_file: peer.key, peers: [\"127.0.0.1:700%d\"]}\n", i, 1-i),
-			harness.WithFile("pebble.pem", in.pebble.CA), harness.WithFile("peer.key", tsigKey), harness.Unready())
+	for i, n := range harness.NewPeers(t, 2).Nodes {
+		both[i] = n.Start(in.config(i+1, "", `directory: {timeout: 10s,
+    http: {url: "http://127.0.0.1:7100/{tenant}", hosts_url: "http://127.0.0.1:7100/hosts/{host}"}}`),
+			harness.WithFile("pebble.pem", in.pebble.CA), harness.Unready()).Jetway
 	}
 	has := func(j *harness.Jetway, name string) bool {
 		_, status := call[struct{}](t, j, "GET", "/tenants/"+name+"/hosts/shop.acme.test", "")

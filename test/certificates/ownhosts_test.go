@@ -69,10 +69,12 @@ func TestOwnHosts(t *testing.T) {
 	}))
 	defer receiver.Close()
 	var both [2]*harness.Jetway
-	for i := range both {
-		both[i] = harness.Start(t, in.config(i+1, fmt.Sprintf("webhooks: {url: %q, secret_file: hook, types: [host.changed]}", receiver.URL), "directory: {store: true}")+
-			fmt.Sprintf("standby: {listen: \"127.0.0.1:700%d\", key_file: peer.key, peers: [\"127.0.0.1:700%d\"]}\n", i, 1-i),
-			harness.WithFile("pebble.pem", in.pebble.CA), harness.WithFile("peer.key", tsigKey), harness.WithFile("hook", "whsec_"+tsigKey), harness.Unready())
+	for i, n := range harness.NewPeers(t, 2).Nodes {
+		both[i] = n.Start(in.config(i+1,
+			fmt.Sprintf("webhooks: {url: %q, secret_file: hook, types: [host.changed]}", receiver.URL),
+			"directory: {store: true}"),
+			harness.WithFile("pebble.pem", in.pebble.CA), harness.WithFile("hook", "whsec_"+tsigKey),
+			harness.Unready()).Jetway
 	}
 	a, b := both[0], both[1]
 	for _, j := range both {
