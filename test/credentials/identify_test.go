@@ -240,10 +240,8 @@ services:
 
 // startPeers starts two load balancers that share their state.
 func startPeers(t *testing.T, text string, opts ...harness.Option) (all [2]*site) {
-	ports := [2]int{harness.FreePort(t), harness.FreePort(t)}
-	for i := range all {
-		all[i] = start(t, "shared", text+fmt.Sprintf("standby: {listen: %q, peers: [%q], key_file: peer.key}\n", harness.Loopback(ports[i]), harness.Loopback(ports[1-i])),
-			append(opts, harness.WithFile("peer.key", strings.Repeat("A", 43)+"=\n"))...)
+	for i, n := range harness.NewPeers(t, 2).Nodes {
+		all[i] = start(t, "shared", text+n.Standby(), append(opts, harness.WithKeys())...)
 	}
 	return all
 }
