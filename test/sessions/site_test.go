@@ -66,18 +66,6 @@ func (s *site) awaitChecked() {
 	})
 }
 
-func (s *site) post(path string) {
-	s.t.Helper()
-	res, err := s.Operator().Post("http://"+s.Admin+path, "", nil)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		s.t.Fatalf("POST %s: %s", path, res.Status)
-	}
-}
-
 // client is a browser with a cookie jar.
 type client struct {
 	site   *site
