@@ -14,8 +14,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -195,41 +193,28 @@ func (s *site) ask(ctx context.Context, c *http.Client, delay time.Duration) (a 
 }
 
 // load is a number of clients that always have a request in flight.
-type load struct {
-	stop   context.CancelFunc
-	wg     sync.WaitGroup
-	done   atomic.Int64
-	failed atomic.Int64
-	first  atomic.Pointer[string]
-}
+type load struct{ *harness.Load }
 
-func (s *site) load(clients int) *load {
-	ctx, cancel := context.WithCancel(context.Background())
-	l := &load{stop: cancel}
-	for range clients {
-		l.wg.Go(func() {
-			c := s.client()
-			defer c.CloseIdleConnections()
-			for ctx.Err() == nil {
-				if _, err := s.ask(context.Background(), c, cmp.Or(s.work, 50*time.Millisecond)); err != nil {
-					l.failed.Add(1)
-					text := err.Error()
-					l.first.CompareAndSwap(nil, &text)
-				}
-				l.done.Add(1)
+func (s *site) load(clients int) load {
+	return load{harness.StartLoadOf(s.t, clients, 0, func(ctx context.Context, l *harness.Load, _ int) error {
+		c := s.client()
+		defer c.CloseIdleConnections()
+		for ctx.Err() == nil {
+			start := time.Now()
+			if _, err := s.ask(context.Background(), c, cmp.Or(s.work, 50*time.Millisecond)); err != nil {
+				return err
 			}
-		})
-	}
-	s.t.Cleanup(func() { l.end() })
-	return l
+			l.Record(time.Since(start))
+		}
+		return nil
+	})}
 }
 
 // end stops the clients and returns the first failure.
-func (l *load) end() string {
-	l.stop()
-	l.wg.Wait()
-	if n := l.failed.Load(); n > 0 {
-		return fmt.Sprintf("%d of %d requests failed: %s", n, l.done.Load(), *l.first.Load())
+func (l load) end() string {
+	l.Stop()
+	if n := l.Failed.Load(); n > 0 {
+		return fmt.Sprintf("%d of %d requests failed: %v", n, n+l.Done.Load(), l.FirstFailure())
 	}
 	return ""
 }
