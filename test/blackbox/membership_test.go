@@ -27,8 +27,8 @@ func TestAgentLeaves(t *testing.T) {
 		agent(t, serf, "stayer", s.gossip, "domain=as.shared.domain", fmt.Sprintf("http=%d", stayer.Port))
 		awaitState(t, j, "leaver", "up")
 		awaitState(t, j, "stayer", "up")
-		l := startLoad(s.http, "as.example.com")
-		l.reach(t, 100)
+		l := startLoad(t, s.http, "as.example.com")
+		l.Reach(t, 100)
 
 		harness.Eventually(t, "the agent has joined", func() bool { // before that, Serf cancels a leave
 			return strings.Contains(a.Log(), "Join completed")
@@ -36,8 +36,8 @@ func TestAgentLeaves(t *testing.T) {
 		a.Signal(syscall.SIGINT)
 		took := awaitState(t, j, "leaver", "gone")
 		before := len(leaver.Requests())
-		l.more(t, 200)
-		l.stopClean(t)
+		l.More(t, 200)
+		l.StopClean(t)
 		if n := len(leaver.Requests()) - before; n > loadConns {
 			t.Errorf("the member that left got %d more requests", n)
 		}
@@ -62,8 +62,8 @@ func TestAgentAndApplicationKilled(t *testing.T) {
 		agent(t, serf, "stayer", s.gossip, "domain=as.shared.domain", fmt.Sprintf("http=%d", stayer.Port))
 		awaitState(t, j, "victim", "up")
 		awaitState(t, j, "stayer", "up")
-		l := startLoad(s.http, "as.example.com")
-		l.reach(t, 200)
+		l := startLoad(t, s.http, "as.example.com")
+		l.Reach(t, 200)
 
 		a.Kill()
 		victim.Close()
@@ -83,13 +83,13 @@ func TestAgentAndApplicationKilled(t *testing.T) {
 			many = 1000
 		}
 		ghost := countRequests(t, victim.Port)
-		l.more(t, many)
+		l.More(t, many)
 		harness.Eventually(t, "gossip knows that victim failed", func() bool {
 			_, body := j.Get("/api/v1/overview")
 			return strings.Contains(strings.ReplaceAll(body, " ", ""), `"failed":1`)
 		})
-		l.more(t, many)
-		l.stopClean(t)
+		l.More(t, many)
+		l.StopClean(t)
 		// A request may have chosen this member just before another one was
 		// refused.
 		if n := ghost.Load(); n >= loadConns {

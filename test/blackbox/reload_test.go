@@ -46,7 +46,7 @@ func TestBadReload(t *testing.T) {
 	m := harness.StartMember(t, "m", nil)
 	good := oneMember(s, m, "a.example.com")
 	j := harness.Start(t, good)
-	l := startLoad(s.http, "a.example.com")
+	l := startLoad(t, s.http, "a.example.com")
 
 	f := func(bad, want string) {
 		t.Helper()
@@ -67,16 +67,11 @@ func TestBadReload(t *testing.T) {
 		t.Error("the log does not tell what is wrong")
 	}
 
-	res, err := j.Operator().Post("http://"+j.Admin+"/api/v1/reload", "", nil)
-	if err != nil {
-		t.Fatal(err)
+	if status, _ := j.Call("POST", "/api/v1/reload", ""); status != http.StatusUnprocessableEntity {
+		t.Errorf("POST /api/v1/reload of a bad file: %d, want 422", status)
 	}
-	res.Body.Close()
-	if res.StatusCode != http.StatusUnprocessableEntity {
-		t.Errorf("POST /api/v1/reload of a bad file: %d, want 422", res.StatusCode)
-	}
-	l.more(t, 50)
-	l.stopClean(t)
+	l.More(t, 50)
+	l.StopClean(t)
 }
 
 // TestReloadDropsNothing: 20 reloads change routes, members and listeners while
@@ -92,8 +87,8 @@ func TestReloadDropsNothing(t *testing.T) {
 	second := withSlow(oneMember(s, other, `a.example.com, "*.example.org"`), slow.Port)
 	second = strings.Replace(second, "  admin:", fmt.Sprintf("    - {name: more, address: \"127.0.0.1:%d\"}\n  admin:", s.mapped), 1)
 	j := harness.Start(t, first)
-	l := startLoad(s.http, "a.example.com")
-	l.reach(t, 50)
+	l := startLoad(t, s.http, "a.example.com")
+	l.Reach(t, 50)
 	kept := harness.Dial(t, harness.Loopback(s.http))
 	keptAsk := func(want string) {
 		t.Helper()
@@ -127,8 +122,8 @@ func TestReloadDropsNothing(t *testing.T) {
 			t.Fatal("the listener that the file no longer has still answers")
 		}
 	}
-	l.stopClean(t)
-	if n := l.dials.Load(); n != loadConns {
+	l.StopClean(t)
+	if n := l.Dials.Load(); n != loadConns {
 		t.Errorf("%d connections were opened for the load, want %d: some were closed", n, loadConns)
 	}
 	close(release)
