@@ -38,8 +38,8 @@ func TestGossipPortBlocked(t *testing.T) {
 	for _, app := range apps {
 		awaitState(t, j, app.Name, "up")
 	}
-	l := startLoad(t, harness.Loopback(s.http))
-	l.more(t, 100)
+	l := startLoad(t, s)
+	l.More(t, 100)
 	set := "{ " + strings.Join(ports, ", ") + " }"
 	nft(t, "add table inet t; add chain inet t c { type filter hook input priority 0; }; add rule inet t c udp dport "+set+" drop; add rule inet t c tcp dport "+set+" drop")
 	for _, app := range apps {
@@ -57,7 +57,7 @@ func TestGossipPortBlocked(t *testing.T) {
 	for _, app := range apps {
 		app.Take()
 	}
-	l.more(t, 300)
+	l.More(t, 300)
 	for _, app := range apps {
 		if len(app.Requests()) == 0 {
 			t.Errorf("%s serves nothing although it answers", app.Name)
@@ -67,11 +67,11 @@ func TestGossipPortBlocked(t *testing.T) {
 	for _, app := range apps {
 		awaitState(t, j, app.Name, "up")
 	}
-	l.more(t, 100)
-	if n := l.failed.Load(); n > 0 {
-		t.Errorf("%d of %d requests failed: %v", n, l.good.Load(), l.first.Load())
+	l.More(t, 100)
+	if n := l.Failed.Load(); n > 0 {
+		t.Errorf("%d of %d requests failed: %v", n, l.Done.Load(), l.FirstFailure())
 	}
-	t.Logf("0 of %d requests failed while gossip was blocked for %v", l.good.Load(), hold)
+	t.Logf("0 of %d requests failed while gossip was blocked for %v", l.Done.Load(), hold)
 }
 
 // TestRogueHosts: a node with the gossip key announces an application on

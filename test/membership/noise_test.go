@@ -82,7 +82,7 @@ func noise(t *testing.T, encrypted bool) {
 		return fmt.Sprintf("%d %d %s", len(byID), len(rejected), text)
 	}
 	before := shape()
-	l := startLoad(t, harness.Loopback(s.http))
+	l := startLoad(t, s)
 	length := time.Second
 	switch {
 	case harness.Long():
@@ -98,15 +98,15 @@ func noise(t *testing.T, encrypted bool) {
 	if now := generation(t, j); now != built {
 		t.Errorf("the table was rebuilt: generation %v, was %v", now, built)
 	}
-	if n := l.failed.Load(); n > 0 {
-		t.Errorf("%d requests failed: %v", n, l.first.Load())
+	if n := l.Failed.Load(); n > 0 {
+		t.Errorf("%d requests failed: %v", n, l.FirstFailure())
 	}
 	// Gossip still works: new members and changes arrive.
 	startAgent(t, serf, "late", r.port, tags(), more...)
 	awaitState(t, j, "late", "up")
 	stay.tags("-set", "weight=6")
 	awaitMember(t, j, "stays", "has weight 6", func(m state) bool { return m.Weight == 6 })
-	t.Logf("%d packets and streams of noise in %v, %d requests served, 0 failed", sent, length, l.good.Load())
+	t.Logf("%d packets and streams of noise in %v, %d requests served, 0 failed", sent, length, l.Done.Load())
 	if n := strings.Count(j.Log(), "\n"); n > 2000 {
 		t.Errorf("%d lines logged", n)
 	}

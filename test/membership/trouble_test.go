@@ -37,7 +37,7 @@ func gossipOf(t testing.TB, j *harness.Jetway) gossip {
 }
 
 // startPool starts a Jetway with three members of stock agents, under load.
-func startPool(t *testing.T) (s site, j *harness.Jetway, apps []*harness.TestMember, l *load) {
+func startPool(t *testing.T) (s site, j *harness.Jetway, apps []*harness.TestMember, l *harness.Load) {
 	t.Helper()
 	serf := harness.Serf(t)
 	s = newSite(t)
@@ -51,8 +51,8 @@ func startPool(t *testing.T) (s site, j *harness.Jetway, apps []*harness.TestMem
 	for _, app := range apps {
 		awaitState(t, j, app.Name, "up")
 	}
-	l = startLoad(t, harness.Loopback(s.http))
-	l.more(t, 50)
+	l = startLoad(t, s)
+	l.More(t, 50)
 	return s, j, apps, l
 }
 
@@ -62,16 +62,16 @@ func startPool(t *testing.T) (s site, j *harness.Jetway, apps []*harness.TestMem
 func TestOwnStall(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
-	_, j, apps, l := startPool(t)
+	s, j, apps, l := startPool(t)
 	pause := 8 * time.Second
 	if harness.Long() {
 		pause = 45 * time.Second
 	}
-	l.end() // a request to a paused process would only wait
+	l.Stop() // a request to a paused process would only wait
 	j.Signal(syscall.SIGSTOP)
 	time.Sleep(pause)
 	j.Signal(syscall.SIGCONT)
-	l = startLoad(t, l.address)
+	l = startLoad(t, s)
 	harness.Eventually(t, "the stall is reported", func() bool {
 		g := gossipOf(t, j)
 		return g.Stalls >= 1 && j.Metric("jetway_gossip_stalls_total") != "0" && strings.Contains(j.Log(), "process was paused")
@@ -81,14 +81,14 @@ func TestOwnStall(t *testing.T) {
 			t.Fatalf("after the stall the members are %v", byID)
 		}
 	}
-	l.more(t, 200)
+	l.More(t, 200)
 	for _, app := range apps {
 		awaitState(t, j, app.Name, "up")
 	}
-	if n := l.failed.Load(); n > 0 {
-		t.Errorf("%d of %d requests failed after the stall: %v", n, l.good.Load(), l.first.Load())
+	if n := l.Failed.Load(); n > 0 {
+		t.Errorf("%d of %d requests failed after the stall: %v", n, l.Done.Load(), l.FirstFailure())
 	}
-	t.Logf("stood still for %v; 0 of %d requests failed afterwards", pause, l.good.Load())
+	t.Logf("stood still for %v; 0 of %d requests failed afterwards", pause, l.Done.Load())
 }
 
 // TestEventOverload: messages arrive much faster than Serf can process them.
@@ -124,9 +124,9 @@ func TestEventOverload(t *testing.T) {
 	late := harness.StartMember(t, "late", nil)
 	startAgent(t, harness.Serf(t), "late", s.gossip, fmt.Sprintf("domain=as.domain http=%d", late.Port))
 	t.Logf("%d events; one that joined then is known after %v", sent, awaitState(t, j, "late", "up"))
-	l.more(t, 200)
-	if n := l.failed.Load(); n > 0 {
-		t.Errorf("%d of %d requests failed: %v", n, l.good.Load(), l.first.Load())
+	l.More(t, 200)
+	if n := l.Failed.Load(); n > 0 {
+		t.Errorf("%d of %d requests failed: %v", n, l.Done.Load(), l.FirstFailure())
 	}
 	if v := j.Metric("jetway_gossip_overloads_total"); v == "" || v == "0" {
 		t.Errorf("jetway_gossip_overloads_total is %q", v)
@@ -172,12 +172,12 @@ func TestNameConflict(t *testing.T) {
 	}
 	double.Kill()
 	harness.Eventually(t, "gossip is up and joined", func() bool { return gossipOf(t, j).Joined })
-	l.more(t, 200)
+	l.More(t, 200)
 	for _, app := range apps {
 		awaitState(t, j, app.Name, "up")
 	}
-	if n := l.failed.Load(); n > 0 {
-		t.Errorf("%d of %d requests failed: %v", n, l.good.Load(), l.first.Load())
+	if n := l.Failed.Load(); n > 0 {
+		t.Errorf("%d of %d requests failed: %v", n, l.Done.Load(), l.FirstFailure())
 	}
-	t.Logf("%d conflicts, 0 of %d requests failed", gossipOf(t, j).Conflicts, l.good.Load())
+	t.Logf("%d conflicts, 0 of %d requests failed", gossipOf(t, j).Conflicts, l.Done.Load())
 }
