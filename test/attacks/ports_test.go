@@ -2,7 +2,6 @@ package attacks
 
 import (
 	"context"
-	"encoding/base64"
 	"encoding/binary"
 	"fmt"
 	"net"
@@ -16,7 +15,7 @@ import (
 )
 
 // secret is the gossip key and the peer key, which the attackers do not have.
-var secret = base64.StdEncoding.EncodeToString([]byte("0123456789abcdef0123456789abcdef"))
+var secret = strings.TrimSpace(harness.PeerKey)
 
 // port is a port that strangers can reach.
 type port struct {
@@ -30,33 +29,26 @@ func pairOf(t *testing.T) (conf [2]string, ports []port, accessLog string) {
 	t.Helper()
 	m := harness.StartMember(t, "m", nil)
 	accessLog = filepath.Join(t.TempDir(), "access.log")
-	var p [2][4]int
-	for i := range p {
-		for k := range p[i] {
-			p[i][k] = harness.FreePort(t)
-		}
-	}
-	logs := []string{accessLog, "/dev/null"}
-	for i, peers := range []string{"", fmt.Sprintf("%q", harness.Loopback(p[0][3]))} {
-		conf[i] = fmt.Sprintf(`loadbalancer:
-  name: lb%d
-  listeners: [{name: main, address: "127.0.0.1:%d", public_port: 80}]
-  admin: {address: "127.0.0.1:%d"}
+	nodes := harness.NewPeers(t, 2).Nodes
+	nodes[1].Unlisted = true
+	gossip := [2]string{harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))}
+	for i, log := range []string{accessLog, "/dev/null"} {
+		conf[i] = nodes[i].Config(fmt.Sprintf(`loadbalancer:
+  listeners: [{name: main, address: "@HTTP", public_port: 80}]
   access_log: {path: %s}
 membership:
-  gossip: {bind: "127.0.0.1:%d", key_file: secret}
+  gossip: {bind: %q, key_file: peer.key}
   static: [{id: m, domain: d, host: 127.0.0.1, http: %d}]
-standby: {listen: "127.0.0.1:%d", peers: [%s], key_file: secret}
 services:
   s: {hosts: [a.test], domains: {d: {}}}
-`, i+1, p[i][0], p[i][1], logs[i], p[i][2], m.Port, p[i][3], peers)
+`, log, gossip[i], m.Port))
 	}
 	state := binary.BigEndian.AppendUint32([]byte{10}, 20<<20) // an encrypted message of 20 MiB
 	return conf, []port{
-		{"clients", harness.Loopback(p[0][0]), []byte("GET / HTTP/1.1\r\nHost: a.test\r\nCookie: ")},
-		{"admin", harness.Loopback(p[0][1]), []byte("GET /ready HTTP/1.1\r\nHost: ")},
-		{"gossip", harness.Loopback(p[0][2]), append(state, make([]byte, 8<<10)...)},
-		{"standby", harness.Loopback(p[0][3]), []byte{22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3}}, // a TLS ClientHello
+		{"clients", nodes[0].HTTP, []byte("GET / HTTP/1.1\r\nHost: a.test\r\nCookie: ")},
+		{"admin", nodes[0].Admin, []byte("GET /ready HTTP/1.1\r\nHost: ")},
+		{"gossip", gossip[0], append(state, make([]byte, 8<<10)...)},
+		{"standby", nodes[0].Peer, []byte{22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3}}, // a TLS ClientHello
 	}, accessLog
 }
 
@@ -72,8 +64,7 @@ func TestStrangers(t *testing.T) {
 	harness.Parallel(t)
 	harness.Serf(t) // it may have to be built, which must not count as time of the attack
 	conf, ports, accessLog := pairOf(t)
-	file := harness.WithFile("secret", secret+"\n")
-	j := harness.Start(t, conf[0], file)
+	j := harness.Start(t, conf[0], harness.WithKeys())
 	before, peak := j.RSS(), int64(0)
 	each := harness.Scale(300, 10000)
 	underAttack(t, ports[0].address, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n", accessLog, func(ctx context.Context, begun func()) {
@@ -153,7 +144,7 @@ func getsIn(t *testing.T, j *harness.Jetway, peer string, ports []port) {
 			t.Errorf("health check: %s", res.Status)
 		}
 	}
-	b := harness.Start(t, peer, harness.WithFile("secret", secret+"\n"))
+	b := harness.Start(t, peer, harness.WithKeys())
 	harness.Eventually(t, "the peer is connected", func() bool {
 		_, health := b.Get("/api/v1/health")
 		return strings.Contains(health, `"peers": 1`) || strings.Contains(health, `"peers":1`)
@@ -172,7 +163,7 @@ func TestGossipMemory(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
 	conf, ports, accessLog := pairOf(t)
-	j := harness.Start(t, conf[0], harness.WithFile("secret", secret+"\n"))
+	j := harness.Start(t, conf[0], harness.WithKeys())
 	before, most := j.RSS(), int64(0)
 	underAttack(t, ports[0].address, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n", accessLog, func(ctx context.Context, begun func()) {
 		begun()
