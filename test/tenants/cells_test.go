@@ -24,13 +24,12 @@ import (
 
 // cells is an installation with the domains a and b, each of which has its own data: a file, or a database.
 type cells struct {
-	t     *testing.T
-	dir   string
-	lbs   []*harness.Jetway
-	addrs []string
-	conf  []string
-	dbs   map[string]*sql.DB // nil: files
-	copy  []string           // the command of a cutover
+	t    *testing.T
+	dir  string
+	lbs  []*harness.Node
+	conf []string
+	dbs  map[string]*sql.DB // nil: files
+	copy []string           // the command of a cutover
 
 	mu       sync.Mutex // guards all below
 	inFlight map[string]int
@@ -46,8 +45,6 @@ type cellOptions struct {
 	drain     string   // timeouts.drain
 }
 
-const sharedKey = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"
-
 func startCells(t *testing.T, o cellOptions) *cells {
 	c := &cells{t: t, dir: t.TempDir(), inFlight: map[string]int{}, blocked: make(chan struct{})}
 	c.copy = []string{"sh", "-c", `cp "$0/$JETWAY_FROM" "$0/$JETWAY_TO"`, c.dir}
@@ -58,33 +55,18 @@ func startCells(t *testing.T, o cellOptions) *cells {
 		t.Cleanup(s.Close)
 		ports[domain] = s.URL[strings.LastIndex(s.URL, ":")+1:]
 	}
-	var peerPorts, links []string
-	siteLinks := map[string][]string{}
-	for i, site := range o.sites {
-		peerPorts, links = append(peerPorts, harness.Loopback(harness.FreePort(t))), append(links, harness.Loopback(harness.FreePort(t)))
-		siteLinks[site] = append(siteLinks[site], strconv.Quote(links[i]))
-	}
+	fleet := harness.NewFleet(t, o.sites...)
+	c.lbs = fleet.Nodes
 	if o.directory == "" {
 		o.directory = "{file: tenants.csv}"
 	}
 	for i, site := range o.sites {
-		c.addrs = append(c.addrs, harness.Loopback(harness.FreePort(t)))
-		text := fmt.Sprintf("loadbalancer:\n  name: lb%d\n  listeners: [{name: http, address: %q, public_port: 80}]\n  admin: {address: %q}\n  timeouts: {drain: %s}\n", i, c.addrs[i], harness.Loopback(harness.FreePort(t)), cmp.Or(o.drain, "4s"))
-		if len(siteLinks) > 1 {
-			text += fmt.Sprintf("  site: %s\n  site_link: {listen: %q, key_file: shared.key}\n  sites:\n", site, links[i])
-			for _, name := range slices.Compact(slices.Clone(o.sites)) {
-				text += fmt.Sprintf("    %s: {balancers: [%s]}\n", name, strings.Join(siteLinks[name], ", "))
-			}
-		}
-		var peers []string
-		for j := range o.sites {
-			if j != i && o.sites[j] == site {
-				peers = append(peers, strconv.Quote(peerPorts[j]))
-			}
-		}
-		if len(peers) > 0 {
-			text += fmt.Sprintf("standby: {listen: %q, peers: [%s], key_file: shared.key, handover_drain: 0s}\n", peerPorts[i], strings.Join(peers, ", "))
-		}
+		n := c.lbs[i]
+		n.Name, n.StandbyKeys = fmt.Sprint("lb", i), "handover_drain: 0s"
+		text := fmt.Sprintf(`loadbalancer:
+  listeners: [{name: http, address: "@HTTP", public_port: 80}]
+  timeouts: {drain: %s}
+`, cmp.Or(o.drain, "4s"))
 		if site != "empty" { // which passes all requests on
 			text += fmt.Sprintf("membership:\n  static:\n    - {id: a, domain: a, zone: z1, host: 127.0.0.1, http: %s}\n    - {id: b, domain: b, zone: z2, host: 127.0.0.1, http: %s}\n", ports["a"], ports["b"])
 		} else {
@@ -92,19 +74,17 @@ func startCells(t *testing.T, o cellOptions) *cells {
 		}
 		text += "tenants:\n  directory: " + o.directory + "\n" + o.tenants +
 			"services:\n  app:\n    hosts: [app.test]\n    request_headers: {X-Site: \"at-" + site + "\"}\n    domains: {a: {}, b: {tenant_range: none}}\n"
-		opts := []harness.Option{harness.WithFile("tenants.csv", "name,id,plan\nacme,1,\nzed,2,gold\n"), harness.WithFile("shared.key", sharedKey)}
+		opts := []harness.Option{harness.WithFile("tenants.csv", "name,id,plan\nacme,1,\nzed,2,gold\n")}
 		if i < len(o.programs) && o.programs[i] != "" {
 			opts = append(opts, harness.WithProgram(o.programs[i]))
 			text = strings.Replace(text, "    request_headers", "    #", 1)
 		}
-		c.lbs, c.conf = append(c.lbs, harness.Start(t, text, opts...)), append(c.conf, text)
+		c.conf = append(c.conf, n.Start(text, opts...).Config(text))
 	}
 	t.Cleanup(c.unblock)
+	fleet.AwaitPeers()
 	for i := range c.lbs {
-		harness.Eventually(t, "the peers are connected, and a member is reached", func() bool {
-			_, health := c.lbs[i].Get("/api/v1/health")
-			return strings.Contains(health, fmt.Sprintf(`"peers": %d`, len(siteLinks[o.sites[i]])-1)) && c.send(i, "GET", "/t/zed/").status == 200
-		})
+		harness.Eventually(t, "a member is reached", func() bool { return c.send(i, "GET", "/t/zed/").status == 200 })
 	}
 	return c
 }
@@ -215,7 +195,8 @@ func sendTo(client *http.Client, addr, method, path, body string, header ...stri
 }
 
 func (c *cells) send(lb int, method, path string, header ...string) reply {
-	return sendTo(&http.Client{Timeout: harness.ClientTimeout, Transport: &http.Transport{DisableKeepAlives: true}}, c.addrs[lb], method, path, "", header...)
+	return sendTo(&http.Client{Timeout: harness.ClientTimeout, Transport: &http.Transport{DisableKeepAlives: true}},
+		c.lbs[lb].HTTP, method, path, "", header...)
 }
 
 // later sends a request in the background.
@@ -285,7 +266,7 @@ func (c *cells) startWriters(n int) *writers {
 			defer client.CloseIdleConnections()
 			for !w.stop.Load() {
 				row, began := fmt.Sprint(w.next.Add(1)), time.Now()
-				got := sendTo(client, c.addrs[i%len(c.addrs)], "POST", "/t/acme/rows", row)
+				got := sendTo(client, c.lbs[i%len(c.lbs)].HTTP, "POST", "/t/acme/rows", row)
 				w.mu.Lock()
 				if w.longest = max(w.longest, time.Since(began)); got.status == 200 {
 					w.confirmed = append(w.confirmed, row)

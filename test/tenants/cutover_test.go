@@ -209,7 +209,7 @@ func TestPause(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	c := startCells(t, cellOptions{sites: []string{"", ""}, drain: "10m", tenants: "  pause: {time: 10m, requests: 2, drain: 200ms, abandoned: 1s}\n"})
-	socket := harness.Dial(t, c.addrs[1])
+	socket := harness.Dial(t, c.lbs[1].HTTP)
 	socket.Send("GET /t/acme/socket HTTP/1.1\r\nHost: app.test\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n")
 	events, write := c.later(0, "GET", "/t/acme/events"), c.later(1, "POST", "/t/acme/block")
 	harness.Eventually(t, "three requests are in flight", func() bool { return c.busy() == 3 })
@@ -250,7 +250,7 @@ func TestPause(t *testing.T) {
 	}
 
 	// A write whose client has left still counts.
-	client := harness.Dial(t, c.addrs[0])
+	client := harness.Dial(t, c.lbs[0].HTTP)
 	client.Send("POST /t/acme/block HTTP/1.1\r\nHost: app.test\r\nContent-Length: 0\r\n\r\n")
 	harness.Eventually(t, "the write is in flight", func() bool { return c.busy() == 1 })
 	pause, out := c.command(1, "tenants", "pause", "acme", "--timeout", "3s")
@@ -281,7 +281,8 @@ func TestPause(t *testing.T) {
 	harness.Eventually(t, "the move counts", func() bool { return c.send(0, "GET", "/t/acme/").body == "b" })
 
 	c.lbs[1].KillAll()
-	c.run(0, 0, "no request in flight on 1 load balancer", "tenants", "pause", "acme", "--without", "lb1,"+regexp.MustCompile(`peers: \["(.*?)"`).FindStringSubmatch(c.conf[0])[1])
+	c.run(0, 0, "no request in flight on 1 load balancer",
+		"tenants", "pause", "acme", "--without", "lb1,"+c.lbs[1].Peer)
 	c.run(0, 0, "is resumed on 1 load balancer", "tenants", "resume", "acme")
 }
 

@@ -21,35 +21,21 @@ func TestMoveWithPeers(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	old, next := harness.StartMember(t, "old", nil), harness.StartMember(t, "next", nil)
-	ports := [2]int{harness.FreePort(t), harness.FreePort(t)}
-	var addr [2]string
-	var lbs [2]*harness.Jetway
-	for i := range lbs {
-		port := harness.FreePort(t)
-		addr[i] = harness.Loopback(port)
-		lbs[i] = harness.Start(t, fmt.Sprintf(`loadbalancer:
-  listeners: [{name: http, address: "127.0.0.1:%d"}]
-  admin: {address: "127.0.0.1:%d"}
-standby: {listen: "127.0.0.1:%d", peers: ["127.0.0.1:%d"], key_file: peer.key}
+	lbs := harness.NewPeers(t, 2).Start(fmt.Sprintf(`loadbalancer:
+  listeners: [{name: http, address: "@HTTP"}]
 membership:
   static:
     - {id: old, domain: old, host: 127.0.0.1, http: %d}
-    - {id: old2, domain: old, host: localhost, http: %[5]d}
-    - {id: next, domain: next, host: 127.0.0.1, http: %[6]d}
-    - {id: next2, domain: next, host: localhost, http: %[6]d}
+    - {id: old2, domain: old, host: localhost, http: %[1]d}
+    - {id: next, domain: next, host: 127.0.0.1, http: %[2]d}
+    - {id: next2, domain: next, host: localhost, http: %[2]d}
 tenants:
   directory: {file: tenants.csv}
 services:
   app:
     hosts: [app.test]
     domains: {old: {}, next: {tenant_range: none}}
-`, port, harness.FreePort(t), ports[i], ports[1-i], old.Port, next.Port), harness.WithFile("tenants.csv", "acme.com,1\n"),
-			harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"))
-	}
-	harness.Eventually(t, "both load balancers share their state", func() bool {
-		_, health := lbs[1].Get("/api/v1/health")
-		return strings.Contains(health, `"peers": 1`) && strings.Contains(health, `"warm": true`)
-	})
+`, old.Port, next.Port), harness.WithFile("tenants.csv", "acme.com,1\n")).AwaitPeers().Nodes
 	var dead atomic.Bool // the second load balancer
 	var requests, moved atomic.Int64
 	// request returns the member of the response. If the load balancer dies, the client uses the other one.
@@ -58,7 +44,7 @@ services:
 			if dead.Load() {
 				lb = 0
 			}
-			req, err := http.NewRequest(http.MethodGet, "http://"+addr[lb]+"/t/acme.com/", nil)
+			req, err := http.NewRequest(http.MethodGet, "http://"+lbs[lb].HTTP+"/t/acme.com/", nil)
 			if err != nil {
 				return "", err
 			}
@@ -120,13 +106,8 @@ services:
 		harness.Eventually(t, what, func() bool { return n.Load() >= want || t.Failed() })
 	}
 	enough("requests before the move", &requests, 300)
-	res, err := lbs[1].Operator().Post("http://"+lbs[1].Admin+"/api/v1/tenants/acme.com/move?to=next", "", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	body, _ := io.ReadAll(res.Body)
-	if res.Body.Close(); res.StatusCode != 200 || !strings.Contains(string(body), `"begun": true`) {
-		t.Fatalf("%d %s", res.StatusCode, body)
+	if body := lbs[1].MustPost(t, "/api/v1/tenants/acme.com/move?to=next"); !strings.Contains(body, `"begun": true`) {
+		t.Fatal(body)
 	}
 	dead.Store(true)
 	lbs[1].Kill()
@@ -148,34 +129,20 @@ func (j sharedJar) Cookies(*url.URL) []*http.Cookie         { return j.Jar.Cooki
 func TestSimultaneousMoves(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
-	member, ports := harness.Loopback(harness.StartMember(t, "m", nil).Port), [2]int{harness.FreePort(t), harness.FreePort(t)}
-	var lbs [2]*harness.Jetway
-	for i := range lbs {
-		lbs[i] = harness.Start(t, fmt.Sprintf(`loadbalancer:
-  name: lb%d
-  listeners: [{address: "127.0.0.1:%d"}]
-  admin: {address: "127.0.0.1:%d"}
-standby: {listen: "127.0.0.1:%d", peers: ["127.0.0.1:%d"], key_file: peer.key}
+	member := harness.Loopback(harness.StartMember(t, "m", nil).Port)
+	lbs := harness.NewPeers(t, 2).Start(fmt.Sprintf(`
 tenants: {directory: {file: tenants.csv}}
 services:
-  app: {hosts: [app.test], members: [%s], domains: {next0: {members: [%[6]s]}}}
-  api: {hosts: [api.test], members: [%[6]s], domains: {next1: {members: [%[6]s]}}}
-`, i, harness.FreePort(t), harness.FreePort(t), ports[i], ports[1-i], member), harness.WithFile("tenants.csv", "t0,1\nt1,2\nt2,3\nt3,4\n"),
-			harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"))
-	}
-	for _, lb := range lbs {
-		harness.Eventually(t, "it has its peer", func() bool {
-			_, health := lb.Get("/api/v1/health")
-			return strings.Contains(health, `"peers": 1`) && strings.Contains(health, `"warm": true`)
-		})
-	}
+  app: {hosts: [app.test], members: [%s], domains: {next0: {members: [%[1]s]}}}
+  api: {hosts: [api.test], members: [%[1]s], domains: {next1: {members: [%[1]s]}}}
+`, member), harness.WithFile("tenants.csv", "t0,1\nt1,2\nt2,3\nt3,4\n")).AwaitPeers().Nodes
 	for n := range 4 {
 		var operators sync.WaitGroup
 		for i, lb := range lbs {
 			operators.Go(func() {
-				res, err := lb.Operator().Post(fmt.Sprintf("http://localhost/api/v1/tenants/t%d/move?to=next%d", n, i), "", nil)
-				if err != nil || res.Body.Close() != nil || res.StatusCode != 200 {
-					t.Error(res, err)
+				status, text := lb.Call("POST", fmt.Sprintf("/api/v1/tenants/t%d/move?to=next%d", n, i), "")
+				if status != 200 {
+					t.Error(status, text)
 				}
 			})
 		}

@@ -26,8 +26,7 @@ const releaseTenants = 10000
 // of its requests in both.
 type releaseScene struct {
 	t        *testing.T
-	lbs      [2]*harness.Jetway
-	addr     [2]string
+	lbs      []*harness.Node
 	next     *httptest.Server
 	failures atomic.Int64 // of the new version, in percent
 	client   *http.Client
@@ -55,28 +54,21 @@ func startReleaseScene(t *testing.T) *releaseScene {
 	for i := range releaseTenants {
 		fmt.Fprintf(&list, "t%d,%d\n", i, i+1)
 	}
-	ports := [2]int{harness.FreePort(t), harness.FreePort(t)}
-	for i := range s.lbs {
-		s.addr[i] = harness.Loopback(harness.FreePort(t))
-		s.lbs[i] = harness.Start(t, fmt.Sprintf(`loadbalancer:
-  listeners: [{name: http, address: %q, public_port: 80}]
-  admin: {address: "127.0.0.1:%d", audit_log: audit.log}
-standby: {listen: "127.0.0.1:%d", peers: ["127.0.0.1:%d"], key_file: peer.key, priority: %d}
+	fleet := harness.NewPeers(t, 2)
+	s.lbs = fleet.Nodes
+	s.lbs[0].StandbyKeys, s.lbs[1].StandbyKeys = "priority: 150", "priority: 100"
+	fleet.Start(fmt.Sprintf(`loadbalancer:
+  listeners: [{name: http, address: "@HTTP", public_port: 80}]
+  admin: {address: "@ADMIN", audit_log: audit.log}
 membership: {static: [{domain: old, host: 127.0.0.1, http: %d}, {domain: next, host: 127.0.0.1, http: %d}]}
 tenants: {directory: {file: tenants.csv}}
 services: {app: {hosts: ["*"], domains: {old: {}, next: {tenant_range: none}}}}
-`, s.addr[i], harness.FreePort(t), ports[i], ports[1-i], 150-50*i, oldPort, nextPort), harness.WithFile("tenants.csv", list.String()),
-			harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"))
-	}
-	harness.Eventually(t, "both load balancers share their state", func() bool {
-		_, health := s.lbs[1].Get("/api/v1/health")
-		return strings.Contains(health, `"peers": 1`) && strings.Contains(health, `"warm": true`)
-	})
+`, oldPort, nextPort), harness.WithFile("tenants.csv", list.String())).AwaitPeers()
 	return s
 }
 
 func (s *releaseScene) version(lb, tenant int) string {
-	res, err := s.client.Get(fmt.Sprintf("http://%s/t/t%d/", s.addr[lb], tenant))
+	res, err := s.client.Get(fmt.Sprintf("http://%s/t/t%d/", s.lbs[lb].HTTP, tenant))
 	if err != nil {
 		return err.Error()
 	}

@@ -184,8 +184,9 @@ func TestBlocksAndNetworksAtSites(t *testing.T) {
 	}
 	both("zed", 200, "a")
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
-	for _, address := range c.addrs {
-		c.expect(sendTo(&http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}}, address, "GET", "/t/zed/", ""), 403, "address_not_allowed")
+	for _, lb := range c.lbs {
+		client := &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}}
+		c.expect(sendTo(client, lb.HTTP, "GET", "/t/zed/", ""), 403, "address_not_allowed")
 	}
 
 	// At a site with other IDs, a block would miss its tenant.

@@ -247,7 +247,7 @@ services:
     %s
     domains: {d: {}}
 %s`, port, harness.FreePort(t), list.String(), keys, sections), harness.WithFile("tenants.csv", tenants.String()),
-		harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"))
+		harness.WithKeys())
 }
 
 // TestSharing: one tenant sends ten times as many requests as the member can handle. They wait in
@@ -426,12 +426,11 @@ func TestSharingWithPeers(t *testing.T) {
 	}
 	const places, mean = 80, 250 * time.Millisecond
 	capacity := float64(places) / mean.Seconds()
-	m, ports := startSleepers(t, places), [2]int{harness.FreePort(t), harness.FreePort(t)}
+	m := startSleepers(t, places)
 	var addr [2]string
 	var lbs [2]*harness.Jetway
-	for i := range lbs {
-		addr[i], lbs[i] = sharingPeer(t, fmt.Sprintf("member_capacity: %d", places), fmt.Sprintf(`standby: {listen: "127.0.0.1:%d", peers: ["127.0.0.1:%d"], key_file: peer.key}
-`, ports[i], ports[1-i]), m)
+	for i, n := range harness.NewPeers(t, 2).Nodes {
+		addr[i], lbs[i] = sharingPeer(t, fmt.Sprintf("member_capacity: %d", places), n.Standby(), m)
 	}
 	path := func(first, n int) func() string {
 		return func() string {
