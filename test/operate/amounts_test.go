@@ -87,23 +87,16 @@ services:
 
 // startFarAndNear starts two sites. Only the first one has a member for far.test.
 func startFarAndNear(t *testing.T, member *httptest.Server) (far, near site) {
-	links, key := [2]int{harness.FreePort(t), harness.FreePort(t)}, run(t, 0, "keygen", "peer")
+	nodes := harness.NewFleet(t, "s0", "s1").Nodes
 	boot := func(i int, domain string) site {
-		port := harness.FreePort(t)
-		return site{Jetway: harness.Start(t, fmt.Sprintf(`loadbalancer:
-  name: lb%d
-  listeners: [{address: "127.0.0.1:%d", public_port: 80}]
-  admin: {address: "127.0.0.1:%d"}
-  site: s%[1]d
-  sites: {s0: {balancers: ["127.0.0.1:%[4]d"]}, s1: {balancers: ["127.0.0.1:%d"]}}
-  site_link: {listen: "127.0.0.1:%d", key_file: site.key}
+		return siteOf(nodes[i].Start(fmt.Sprintf(`loadbalancer:
+  listeners: [{address: "@HTTP", public_port: 80}]
 membership: {static: [{id: a, domain: %s, host: 127.0.0.1, http: %d}]}
 tenants: {directory: {file: tenants.csv}, amounts: [tokens]}
 services:
   far: {hosts: [far.test], cache: true, rules: [{path_prefix: /, cost: 5}], domains: {far: {}}}
   near: {hosts: [near.test], domains: {near: {}}}
-`, i, port, harness.FreePort(t), links[0], links[1], links[i], domain, member.Listener.Addr().(*net.TCPAddr).Port),
-			harness.WithFile("site.key", key), harness.WithFile("tenants.csv", "acme,42\n")), port: port}
+`, domain, member.Listener.Addr().(*net.TCPAddr).Port), harness.WithFile("tenants.csv", "acme,42\n")))
 	}
 	return boot(1, "far"), boot(0, "near")
 }
@@ -189,22 +182,14 @@ func TestAmountsOfAnotherSite(t *testing.T) {
 func startReporting(t *testing.T) (peers [2]site) {
 	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Jetway-Amounts", "tokens=30") }))
 	t.Cleanup(member.Close)
-	links, key := [2]int{harness.FreePort(t), harness.FreePort(t)}, run(t, 0, "keygen", "peer")
-	for i := range peers {
-		peers[i].port = harness.FreePort(t)
-		peers[i].Jetway = harness.Start(t, fmt.Sprintf(`loadbalancer:
-  name: lb%d
+	fleet := harness.NewPeers(t, 2).Start(fmt.Sprintf(`loadbalancer:
   state_dir: state
-  listeners: [{address: "127.0.0.1:%d", public_port: 80}]
-  admin: {address: "127.0.0.1:%d"}
-standby: {listen: "127.0.0.1:%d", peers: ["127.0.0.1:%d"], key_file: peer.key}
+  listeners: [{address: "@HTTP", public_port: 80}]
 membership: {static: [{id: a, domain: one, host: 127.0.0.1, http: %d}]}
 tenants: {directory: {file: tenants.csv}, amounts: [tokens], plans: {gold: {minute_quota: {amounts: {tokens: 60}}}}}
 services: {one: {hosts: [one.test], domains: {one: {}}}}
-`, i, peers[i].port, harness.FreePort(t), links[i], links[1-i], member.Listener.Addr().(*net.TCPAddr).Port),
-			harness.WithFile("peer.key", key), harness.WithFile("tenants.csv", "acme,42,true,gold\nbolt,43,true,\n"))
-	}
-	return peers
+`, member.Listener.Addr().(*net.TCPAddr).Port), harness.WithFile("tenants.csv", "acme,42,true,gold\nbolt,43,true,\n"))
+	return [2]site{siteOf(fleet.Nodes[0]), siteOf(fleet.Nodes[1])}
 }
 
 // TestAmountsOfPeers: the quota of a minute and the costliest paths are sums over all peers.

@@ -17,13 +17,13 @@ import (
 func pairConf(m *harness.TestMember, listener, domain string) string {
 	return fmt.Sprintf(`loadbalancer:
   name: ${NAME}
-  listeners: [{name: http, address: "127.0.0.1:${%s}", public_port: 80}]
-  admin: {address: "127.0.0.1:${ADMIN}"}
+  listeners: [{name: http, address: "${%s}", public_port: 80}]
+  admin: {address: "${ADMIN}"}
   timeouts: {connect: 20s}
 membership:
   static:
     - {id: w1, domain: shop, host: 127.0.0.1, http: %d}
-standby: {listen: "127.0.0.1:${STANDBY}", peers: ["127.0.0.1:${PEER}"], key_file: peer.key}
+standby: {listen: "${STANDBY}", peers: ["${PEER}"], key_file: peer.key}
 tenants: {directory: {file: tenants.csv}}
 services:
   shop: {hosts: [%s], domains: {shop: {%s}}}
@@ -42,26 +42,18 @@ type pair struct {
 func startPair(t *testing.T) *pair {
 	t.Helper()
 	p := &pair{m: harness.StartMember(t, "w1", nil), dir: t.TempDir()}
-	var ports [8]int
-	for i := range ports {
-		ports[i] = harness.FreePort(t)
+	nodes, same := harness.NewPeers(t, 2).Nodes, harness.Loopback(harness.FreePort(t))
+	boot := func(name string, n, peer *harness.Node, other int) (site, []string) {
+		env := []string{"NAME=" + name, "HTTP=" + n.HTTP, "ADMIN=" + n.Admin, "STANDBY=" + n.Peer, "PEER=" + peer.Peer,
+			"OTHER=" + harness.Loopback(other), "SAME=" + same}
+		n.Jetway = harness.Start(t, pairConf(p.m, "HTTP", ""), harness.WithFile("tenants.csv", "acme,42\n"),
+			harness.WithKeys(), harness.WithEnv(env...), harness.AwaitTCP(n.Admin))
+		n.Jetway.Admin = n.Admin
+		return siteOf(n), env
 	}
-	key, same := run(t, 0, "keygen", "peer"), harness.FreePort(t)
-	boot := func(i int) site {
-		own, other := ports[4*i:4*i+4], ports[4*(1-i):4*(1-i)+4]
-		env := []string{"NAME=" + []string{"a", "b"}[i], fmt.Sprint("HTTP=", own[0]), fmt.Sprint("ADMIN=", own[1]), fmt.Sprint("STANDBY=", own[2]),
-			fmt.Sprint("PEER=", other[2]), fmt.Sprint("OTHER=", own[3]), fmt.Sprint("SAME=", same)}
-		if i == 0 {
-			p.env = env
-		}
-		s := site{port: own[0], member: p.m}
-		s.Jetway = harness.Start(t, pairConf(p.m, "HTTP", ""), harness.WithFile("tenants.csv", "acme,42\n"), harness.WithFile("peer.key", key),
-			harness.WithEnv(env...), harness.AwaitTCP(harness.Loopback(own[1])))
-		s.Admin = harness.Loopback(own[1])
-		return s
-	}
-	p.a, p.b = boot(0), boot(1)
-	p.busy = ports[7]
+	p.busy = harness.FreePort(t)
+	p.a, p.env = boot("a", nodes[0], nodes[1], harness.FreePort(t))
+	p.b, _ = boot("b", nodes[1], nodes[0], p.busy)
 	// Wait until both are warm, because the command does not wait for this. In
 	// the beginning, both connect to each other, and one of the two connections
 	// is closed.

@@ -9,13 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -81,6 +79,11 @@ services:
 `, port, admin, adminKeys, more, member.Port, host)
 }
 
+// siteOf returns a load balancer of a fleet that has started.
+func siteOf(n *harness.Node) site {
+	return site{Jetway: n.Jetway, port: int(netip.MustParseAddrPort(n.HTTP).Port())}
+}
+
 func start(t testing.TB, adminKeys, more string, opts ...harness.Option) site {
 	t.Helper()
 	m := harness.StartMember(t, "w1", nil)
@@ -109,80 +112,37 @@ func (s site) ask(t testing.TB, raw string) *harness.Answer {
 // load sends requests at a fixed rate on a few open connections. It measures
 // the time from the moment when each request was due.
 type load struct {
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-	failed atomic.Int64
-	first  atomic.Value
-
-	mu    sync.Mutex // guards times
-	times []time.Duration
+	*harness.Load
+	kept []time.Duration // by collect
 }
 
-func startLoad(port, conns int, perSecond float64) *load {
-	ctx, cancel := context.WithCancel(context.Background())
-	l := &load{cancel: cancel}
-	step := time.Duration(float64(conns) / perSecond * float64(time.Second))
-	for i := range conns {
-		l.wg.Go(func() {
-			due := time.Now().Add(step * time.Duration(i) / time.Duration(conns))
-			for ctx.Err() == nil {
-				if err := l.connection(ctx, port, &due, step); err != nil && ctx.Err() == nil {
-					l.failed.Add(1)
-					l.first.CompareAndSwap(nil, err.Error())
-				}
+func startLoad(t testing.TB, port, conns int, perSecond float64) *load {
+	step, due := time.Duration(float64(conns)/perSecond*float64(time.Second)), make([]time.Time, conns)
+	for i := range due {
+		due[i] = time.Now().Add(step * time.Duration(i) / time.Duration(conns))
+	}
+	return &load{Load: harness.StartLoadOf(t, conns, 0, func(ctx context.Context, l *harness.Load, i int) error {
+		conn, err := net.DialTimeout("tcp", harness.Loopback(port), harness.ClientTimeout)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		for c := harness.NewClient(conn); ctx.Err() == nil; due[i] = due[i].Add(step) {
+			time.Sleep(time.Until(due[i]))
+			if _, err := c.Fetch("GET / HTTP/1.1\r\nHost: " + host + "\r\n\r\n"); err != nil {
+				return err
 			}
-		})
-	}
-	return l
-}
-
-func (l *load) connection(ctx context.Context, port int, due *time.Time, step time.Duration) error {
-	conn, err := net.DialTimeout("tcp", harness.Loopback(port), harness.ClientTimeout)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	c := harness.NewClient(conn)
-	for ctx.Err() == nil {
-		time.Sleep(time.Until(*due))
-		if err := c.Send("GET / HTTP/1.1\r\nHost: " + host + "\r\n\r\n"); err != nil {
-			return err
+			l.Record(time.Since(due[i]))
 		}
-		a, err := c.Await("GET", harness.ClientTimeout)
-		switch {
-		case err != nil:
-			return err
-		case a.Status != 200:
-			return fmt.Errorf("status %d: %s", a.Status, a.Body)
-		}
-		l.mu.Lock()
-		l.times = append(l.times, time.Since(*due))
-		l.mu.Unlock()
-		*due = due.Add(step)
-	}
-	return nil
+		return nil
+	})}
 }
 
 // p99 returns the 99th percentile of the times since the last call.
 func (l *load) p99() (p99 time.Duration, n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	slices.Sort(l.times)
-	n = len(l.times)
-	if n > 0 {
-		p99 = l.times[n*99/100]
-	}
-	l.times = nil
-	return p99, n
-}
-
-func (l *load) stop(t testing.TB) {
-	t.Helper()
-	l.cancel()
-	l.wg.Wait()
-	if n := l.failed.Load(); n > 0 {
-		t.Errorf("%d requests failed, the first: %v", n, l.first.Load())
-	}
+	times := append(l.kept, l.TakeTimes()...)
+	l.kept = nil
+	return harness.P99(times), len(times)
 }
 
 // tokenFile writes a token file that only this user can read, and returns its

@@ -3,7 +3,6 @@ package operate
 import (
 	"bufio"
 	"crypto/tls"
-	"encoding/base64"
 	"fmt"
 	"io"
 	"net/http"
@@ -28,18 +27,16 @@ type hosted struct {
 // startHosted returns peers. more has keys of their first section, and changes are pairs of an old and a new text.
 func startHosted(t *testing.T, n int, more string, changes ...string) (all []*hosted) {
 	_, cert, key := harness.Certificate(t, "localhost")
-	member, peers := harness.StartMember(t, "w1", nil), []int{harness.FreePort(t), harness.FreePort(t)}
-	for i := range n {
+	member := harness.StartMember(t, "w1", nil)
+	for _, node := range harness.NewPeers(t, n).Nodes {
 		h := &hosted{t: t, site: site{port: harness.FreePort(t), member: member}, tls: harness.FreePort(t),
 			http: &http.Client{Timeout: harness.ClientTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ExpectContinueTimeout: time.Minute}}}
 		text := conf(h.port, harness.FreePort(t), member, ", host: localhost", more+"\n  state_dir: "+t.TempDir())
 		text = strings.Replace(text, `"}]`, fmt.Sprintf(`"}, {address: "127.0.0.1:%d", tls: {certificates: [{cert_file: cert.pem, key_file: key.pem}]}}]`, h.tls), 1)
 		text = strings.NewReplacer(changes...).Replace(text)
-		if n > 1 {
-			text += fmt.Sprintf("standby: {listen: %q, peers: [%q], key_file: peer.key}\n", harness.Loopback(peers[i]), harness.Loopback(peers[1-i]))
-		}
-		h.Jetway = harness.Start(t, text, harness.WithEnv(fmt.Sprint("JETWAY_NAME=lb", i+1)), harness.WithFile("tenants.csv", "acme,42,true,gold\nacmf,43,true,gold\n"),
-			harness.WithFile("cert.pem", cert), harness.WithFile("key.pem", key), harness.WithFile("peer.key", base64.StdEncoding.EncodeToString([]byte(strings.Repeat("0123456789abcdef", 2)))))
+		h.Jetway = node.Start(text, harness.WithEnv("JETWAY_NAME="+node.Name),
+			harness.WithFile("tenants.csv", "acme,42,true,gold\nacmf,43,true,gold\n"),
+			harness.WithFile("cert.pem", cert), harness.WithFile("key.pem", key)).Jetway
 		all = append(all, h)
 	}
 	return all

@@ -101,8 +101,8 @@ func (c *countingConn) Write(p []byte) (int, error) {
 }
 
 // visit sends one request on a new connection. After an upgrade, it exchanges messages while talk returns true.
-func (b *clientBooks) visit(port int, tenant, request string, talk func() bool) error {
-	conn, err := net.Dial("tcp", harness.Loopback(port))
+func (b *clientBooks) visit(addr, tenant, request string, talk func() bool) error {
+	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		return err
 	}
@@ -177,38 +177,30 @@ func TestUsageIsExact(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("needs JETWAY_LONG=1")
 	}
-	var ports [3][4]int // clients, admin, peers, sites
-	for i := range 12 {
-		ports[i/4][i%4] = harness.FreePort(t)
-	}
-	members, key, state := []int{billedMember(t), billedMember(t)}, run(t, 0, "keygen", "peer"), t.TempDir()
+	lbs, state := harness.NewFleet(t, "eu", "eu", "us").Nodes, t.TempDir()
+	members := []int{billedMember(t), billedMember(t)}
 	config := func(i int, more string) string {
-		zone, own := "us", fmt.Sprintf("membership: {static: [{id: f, domain: far, host: 127.0.0.1, http: %d}]}", members[0])
+		static := fmt.Sprintf("{id: f, domain: far, host: 127.0.0.1, http: %d}", members[0])
 		if i < 2 {
-			zone, own = "eu", fmt.Sprintf(`membership: {static: [{id: w1, domain: shop, host: 127.0.0.1, http: %d}, {id: w2, domain: shop, host: 127.0.0.1, http: %d}]}
-standby: {listen: "127.0.0.1:%d", peers: ["127.0.0.1:%d"], key_file: peer.key}`, members[0], members[1], ports[i][2], ports[1-i][2])
+			const form = "{id: w%d, domain: shop, host: 127.0.0.1, http: %d}"
+			static = fmt.Sprintf(form+", "+form, 1, members[0], 2, members[1])
 		}
 		return fmt.Sprintf(`loadbalancer:
-  name: lb%d
-  state_dir: %s/%[1]d
-  listeners: [{name: http, address: "127.0.0.1:%[3]d", public_port: 80}]
-  admin: {address: "127.0.0.1:%d"}
+  state_dir: %s/%d
+  listeners: [{name: http, address: "@HTTP", public_port: 80}]
   usage: {period: 1m}
-  site: %s
-  sites: {eu: {balancers: ["127.0.0.1:%d", "127.0.0.1:%d"]}, us: {balancers: ["127.0.0.1:%d"]}}
-  site_link: {listen: "127.0.0.1:%d", key_file: peer.key}
 %s
-%s
+membership: {static: [%s]}
 tenants: {directory: {file: tenants.csv}}
 services:
   shop: {hosts: [shop.test], domains: {shop: {}}, rules: [{path_regex: ".*/moved", respond: 410}]}
   far: {hosts: [far.test], domains: {far: {}}}
-`, i, state, ports[i][0], ports[i][1], zone, ports[0][3], ports[1][3], ports[2][3], ports[i][3], more, own)
+`, state, i, more, static)
 	}
-	boot := func(i int) *harness.Jetway {
-		return harness.Start(t, config(i, ""), harness.WithFile("peer.key", key), harness.WithFile("tenants.csv", "t0,1\nt1,2\nt2,3\n"))
+	boot := func(i int) { lbs[i].Start(config(i, ""), harness.WithFile("tenants.csv", "t0,1\nt1,2\nt2,3\n")) }
+	for i := range lbs {
+		boot(i)
 	}
-	lbs := []*harness.Jetway{boot(0), boot(1), boot(2)}
 	books := clientBooks{of: map[string]billed{}}
 	var clients sync.WaitGroup
 	var sent atomic.Int64
@@ -236,9 +228,13 @@ services:
 				} else {
 					usingSecond.RUnlock()
 				}
-				err := books.visit(ports[lb][0], tenant, request, func() bool { messages--; time.Sleep(20 * time.Millisecond); return messages >= 0 && !done.Load() })
+				err := books.visit(lbs[lb].HTTP, tenant, request, func() bool {
+					messages--
+					time.Sleep(20 * time.Millisecond)
+					return messages >= 0 && !done.Load()
+				})
 				if release(); err != nil {
-					t.Errorf("%s at lb%d: %v", kind, lb, err)
+					t.Errorf("%s at %s: %v", kind, lbs[lb].Name, err)
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
@@ -249,7 +245,7 @@ services:
 		harness.Eventually(t, "more requests", func() bool { return sent.Load() > from+400 })
 	}
 	goOn()
-	if ok, why := lbs[0].ReloadAndWait(t, config(0, "  via: true")); !ok {
+	if ok, why := lbs[0].ReloadAndWait(t, lbs[0].Config(config(0, "  via: true"))); !ok {
 		t.Error(why)
 	}
 	for range 2 {
@@ -266,10 +262,10 @@ services:
 	usingSecond.Unlock()
 	lbs[1].Stop()
 	goOn()
-	if out := run(t, 1, "usage", "--admin", "unix:"+lbs[0].Socket()); !strings.Contains(out, "INCOMPLETE: lb1") {
+	if out := run(t, 1, "usage", "--admin", "unix:"+lbs[0].Socket()); !strings.Contains(out, "INCOMPLETE: lb2") {
 		t.Errorf("without a peer: %s", out)
 	}
-	lbs[1] = boot(1)
+	boot(1)
 	only0.Store(false)
 	goOn()
 	harness.Eventually(t, "a retry since the last upgrade", func() bool {
@@ -304,7 +300,8 @@ func TestUsageAfterKill(t *testing.T) {
 	port := harness.FreePort(t)
 	j := harness.Start(t, conf(port, harness.FreePort(t), &harness.TestMember{Port: billedMember(t)}, "", ""), harness.WithFile("tenants.csv", "acme,42\n"))
 	books, messages := clientBooks{of: map[string]billed{}}, 3
-	books.visit(port, "acme", "GET /t/acme/tunnel HTTP/1.1\r\nHost: "+host+"\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\n", func() bool {
+	request := "GET /t/acme/tunnel HTTP/1.1\r\nHost: " + host + "\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\n"
+	books.visit(harness.Loopback(port), "acme", request, func() bool {
 		if messages--; messages < 0 {
 			time.Sleep(9 * time.Second)
 			j.Kill()
