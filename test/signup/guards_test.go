@@ -11,21 +11,12 @@ import (
 	"jetway/test/harness"
 )
 
-const linkKey = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"
-
 // startBound starts a load balancer at the site eu, to which two of its plans are bound.
 func startBound(t *testing.T, directory string, opts ...harness.Option) *balancer {
-	address := func() string { return harness.Loopback(harness.FreePort(t)) }
-	b, link := &balancer{name: "lb1", http: address(), client: http.DefaultClient}, address()
 	member := harness.StartMember(t, "eu", func(c *harness.MemberConn, _ *harness.Request) {
 		c.Send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
 	})
-	b.conf = fmt.Sprintf(`loadbalancer:
-  listeners: [{address: %q}]
-  admin: {address: %q}
-  site: eu
-  sites: {eu: {balancers: [%q]}}
-  site_link: {listen: %[3]q, key_file: site.key}
+	text := fmt.Sprintf(`
 tenants:
   directory: {%s}
   identify: [{host: "{tenant}.app.test"}]
@@ -33,10 +24,9 @@ tenants:
   residency: [{sites: [eu], plans: [eu-small, eu-large]}]
 services:
   app: {hosts: ["*.app.test"], health: {type: none}, members: ["127.0.0.1:%d"]}
-`, b.http, address(), link, directory, member.Port)
-	b.Jetway = harness.Start(t, b.conf, append(opts, harness.WithFile("site.key", linkKey))...)
-	b.operator = b.Operator()
-	return b
+`, directory, member.Port)
+	n := harness.NewFleet(t).Add("eu").Start(text, opts...)
+	return &balancer{Node: n, conf: n.Config(text), client: http.DefaultClient}
 }
 
 // TestCallsLiftNoGuard: the API refuses what lacks a plan, and what would open a tenant in passing.
@@ -165,7 +155,7 @@ services: {app: {hosts: [app.test], members: ["127.0.0.1:1"]}}
 `, folder, address(), address(), address(), tenants)
 	}
 	const tenants = "name\nacme\n"
-	first.WriteFile(t, "peer.key", linkKey)
+	first.WriteFile(t, "peer.key", harness.SiteKey)
 	first.WriteFile(t, "tenants.csv", tenants)
 	needs := []string{"directory: {store: true}", "directory: {file: tenants.csv}, identify: [{api_key: {}}]",
 		"directory: {file: tenants.csv}, plans: {free: {daily_quota: {requests: 5}}}"}
@@ -180,7 +170,7 @@ services: {app: {hosts: [app.test], members: ["127.0.0.1:1"]}}
 		}
 	}
 	plain := conf(noFolder, "directory: {file: tenants.csv}")
-	j := harness.Start(t, plain, harness.WithFile("peer.key", linkKey), harness.WithFile("tenants.csv", tenants))
+	j := harness.Start(t, plain, harness.WithFile("peer.key", harness.SiteKey), harness.WithFile("tenants.csv", tenants))
 	withQuota := strings.Replace(plain, "directory: {file: tenants.csv}", needs[2], 1)
 	if ok, reason := j.ReloadAndWait(t, withQuota); ok || !strings.Contains(reason, "loadbalancer.state_dir") {
 		t.Errorf("a reload adds a quota without a folder: %t %s", ok, reason)
