@@ -38,6 +38,7 @@ func (a *attempt) tunnel() {
 	t := &tunnel{client: c, member: mc, idleTimeout: r.config.Timeouts.UpgradeIdle,
 		isWebSocket: strings.EqualFold(r.head.Upgrade, "websocket")}
 	a.notePermit(t)
+	defer t.release()
 	t.lastDataAt.Store(time.Now().UnixNano())
 	var hasSentAll atomic.Bool
 	run := func(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) {
@@ -73,9 +74,6 @@ func (a *attempt) tunnel() {
 	close(down)
 	<-up
 	r.body.Received += sent
-	if r.flight.isCut() {
-		mc.abandon()
-	}
 }
 
 // awaitDelivery drops what the client sends to a member that has closed, until the client has that member's last data. A close
@@ -127,7 +125,8 @@ type tunnel struct {
 	client      *clientConn
 	member      *memberConn
 	isWebSocket bool
-	ending      sync.Mutex    // see end
+	ending      sync.Mutex // see end; guards isOver
+	isOver      bool
 	endsFor     atomic.Uint32 // the fault for which Jetway ends it; 0: it does not
 	idleTimeout time.Duration // 0: no limit
 	lastDataAt  atomic.Int64  // when the last data arrived in either direction, in Unix nanoseconds

@@ -17,14 +17,30 @@ var errTunnelEnds = errors.New("the tunnel ends")
 func (t *tunnel) end(why fault) {
 	t.ending.Lock()
 	defer t.ending.Unlock()
+	if t.isOver {
+		return
+	}
 	t.endsFor.Store(uint32(why))
 	past := time.Unix(1, 0)
 	t.client.stream.SetReadDeadline(past)
 	t.member.SetReadDeadline(past)
 	time.AfterFunc(farewellTime, func() {
-		t.member.abandon()
-		t.client.socket.Close()
+		t.ending.Lock()
+		defer t.ending.Unlock()
+		if !t.isOver {
+			t.client.socket.Close()
+			t.member.abandon()
+		}
 	})
+}
+
+// release follows the end of both directions. Afterwards no other goroutine uses the connections.
+func (t *tunnel) release() {
+	t.ending.Lock()
+	defer t.ending.Unlock()
+	if t.isOver = true; t.endsFor.Load() != 0 {
+		t.member.abandon() // what the kernel still has must not arrive after a pause
+	}
 }
 
 // sayFarewell ends one direction after end. The client still gets the rest of a frame that has begun, but the member
