@@ -28,8 +28,8 @@ func TestLikeDirect(t *testing.T) {
   listeners: [{address: "%s", http2: always}]
   admin: {address: "%s"}
 services:
-  grpc: {hosts: [grpc.test], member_protocol: h2, health: {type: none}, domains: {grpc: {}}}
-  h2: {hosts: [h2.test], member_protocol: h2, health: {type: none}, domains: {h2: {}}}
+  grpc: {hosts: [grpc.test], member_protocol: h2, affinity: {mode: none}, health: {type: none}, domains: {grpc: {}}}
+  h2: {hosts: [h2.test], member_protocol: h2, affinity: {mode: none}, health: {type: none}, domains: {h2: {}}}
   h1: {hosts: [h1.test], health: {type: none}, domains: {h1: {}}}
 membership:
   static:

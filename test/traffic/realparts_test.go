@@ -114,7 +114,8 @@ func TestMembers(t *testing.T) {
 	var members, services strings.Builder
 	for _, kind := range programs[1:] {
 		fmt.Fprintf(&members, "    - {id: %s, domain: %s, host: 127.0.0.1, http: %d}\n", kind, kind, s.ports[kind])
-		fmt.Fprintf(&services, "  %s: {hosts: [%s.test], domains: {%s: {tenant_range: \"*\"}}}\n", kind, kind, kind)
+		fmt.Fprintf(&services, "  %s: {hosts: [%s.test], affinity: {mode: none}, domains: {%s: {tenant_range: \"*\"}}}\n",
+			kind, kind, kind)
 	}
 	services.WriteString(belowPrefix(&members, s))
 	harness.Start(t, fmt.Sprintf(`
