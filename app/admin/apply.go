@@ -115,8 +115,9 @@ func (s *Server) applyOps() []*order.Op {
 func (s *Server) prepareConfig(_ *order.Call, in *ConfigFile) (*PreparedConfig, error) {
 	in.Text, in.TenantsText = cmp.Or(in.Text, string(in.Bytes)), cmp.Or(in.TenantsText, string(in.TenantsBytes))
 	if len(in.Text) > configSizeMax || max(len(in.TenantsText), len(in.KeysText)) > TenantsFileSizeMax {
-		return nil, refusal(http.StatusRequestEntityTooLarge, fmt.Errorf("a file is too large; expected at most %d MiB "+
-			"of configuration, and %d MiB each of tenants and keys", configSizeMax>>20, TenantsFileSizeMax>>20))
+		return nil, refusal(http.StatusRequestEntityTooLarge,
+			fmt.Errorf("a file is too large; expected at most %d MiB "+
+				"of configuration, and %d MiB each of tenants and keys", configSizeMax>>20, TenantsFileSizeMax>>20))
 	}
 	p, err := s.deps.ConfigTransaction.Prepare(*in)
 	p.Warnings = nonNil(p.Warnings)

@@ -30,7 +30,8 @@ type Certificates struct {
 // certificateOps returns the routes for certificates. Hosts can belong to tenants, so they are only for operators.
 func (s *Server) certificateOps() []*order.Op {
 	return []*order.Op{
-		order.Get("/certificates", "all certificates: source, state, when they expire, and the last error", s.certificates),
+		order.Get("/certificates", "all certificates: source, state, when they expire, and the last error",
+			s.certificates),
 		order.Post("/certificates/{host}/renew", "order a new certificate for a host now", s.renewCertificate).
 			OncePerKey(),
 		order.Post("/certificates/{host}/revoke", "revoke the certificate of a host, and order a new one",

@@ -42,7 +42,8 @@ func respondFailure(w http.ResponseWriter, status int, err error) {
 	code := cmp.Or(problem.CodeOf(err), codeOfStatus(status))
 	w.Header().Set("Content-Type", jsonType)
 	w.WriteHeader(status)
-	w.Write(encode(ErrorResponse{SchemaVersion, err.Error(), code, order.FieldOf(err)})) // it fails if the client has left
+	// If this fails, the client has left.
+	w.Write(encode(ErrorResponse{SchemaVersion, err.Error(), code, order.FieldOf(err)}))
 }
 
 func codeOfStatus(status int) problem.Code {

@@ -118,8 +118,8 @@ func rankBy(order string) func(*meter.Figures) uint64 {
 // figureOps returns the routes for what tenants use.
 func (s *Server) figureOps() []*order.Op {
 	return []*order.Op{
-		order.Get("/figures", "the tenants with most requests, errors, time or bytes, on all load balancers", s.ranking).
-			ForTenants().Does(order.SlowRead),
+		order.Get("/figures", "the tenants with most requests, errors, time or bytes, on all load balancers",
+			s.ranking).ForTenants().Does(order.SlowRead),
 		order.Get("/usage", "what each tenant has used of each service, on all load balancers", s.usage).
 			For(order.SignUpCode | order.OneTenant).Does(order.SlowRead),
 		order.Get("/advice", "which tenants use how much of which domain, and moves that would even it out", s.advice).
@@ -138,7 +138,8 @@ func (s *Server) ranking(c *order.Call, in *struct {
 	v := TenantRanking{By: in.By, Minutes: in.Minutes, Tenants: []RankedTenant{}}
 	value := rankBy(v.By)
 	if value == nil {
-		return nil, refusal(http.StatusBadRequest, fmt.Errorf(`parameter "by" is %s; expected %s`, quote(v.By), RankOrders))
+		return nil, refusal(http.StatusBadRequest,
+			fmt.Errorf(`parameter "by" is %s; expected %s`, quote(v.By), RankOrders))
 	}
 	type ranked struct {
 		name  string

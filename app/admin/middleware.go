@@ -121,11 +121,13 @@ func (s *Server) authorize(r *http.Request, who operator, known bool, crossSite 
 		return s.requireOperator(r, now)
 	case known && !who.allows(op):
 		return http.StatusForbidden, who.refusal(op)
-	case who.scope == order.ScopeOneTenant && op.OnlyReads() && hasBody(r): // a slow one would keep a place that all tenants share
+	case who.scope == order.ScopeOneTenant && op.OnlyReads() && hasBody(r):
+		// a slow one would keep a place that all tenants share
 		return http.StatusBadRequest, "the request has a body; expected its parameters in the query"
 	case who.scope == order.ScopeOneTenant && s.tenantReaders.isInDebt(&who):
 		return http.StatusTooManyRequests, "the last responses have taken too much work; slow down, or ask for a shorter time"
-	case op.OnlyReads() || who.scope == order.ScopeOneTenant: // this scope gets here with a change only if there is no such endpoint
+	case op.OnlyReads() || who.scope == order.ScopeOneTenant:
+		// this scope gets here with a change only if there is no such endpoint
 		if !s.quotaOf(r).allowsRead(now) {
 			return http.StatusTooManyRequests, "too many requests; slow down"
 		}

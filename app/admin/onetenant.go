@@ -137,7 +137,8 @@ func (s *Server) ownState(c *order.Call, in *tenantRequest) (*TenantView, error)
 	if err != nil || all.ID != operatorOf(c.Request).stored.TenantID { // it was renamed just now
 		return nil, otherTenantError()
 	}
-	v := TenantView{Name: all.Name, State: all.State, ID: all.ID, Plan: all.Plan, Quotas: all.Quotas, Routes: []TenantRoute{}}
+	v := TenantView{Name: all.Name, State: all.State, ID: all.ID, Plan: all.Plan, Quotas: all.Quotas,
+		Routes: []TenantRoute{}}
 	v.Standing, v.Active, v.HostStates = all.Standing, all.Active, all.HostStates
 	for _, route := range all.Routes {
 		isListed := slices.ContainsFunc(v.Routes, func(r TenantRoute) bool { return r.Service == route.Service })

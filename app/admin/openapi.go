@@ -76,7 +76,8 @@ type schemaCollector struct {
 // operationID returns a name such as postTenantsByTenantState.
 func (r *endpoint) operationID() string {
 	id := strings.ToLower(r.Method)
-	for _, word := range regexp.MustCompile(`[a-z0-9]+`).FindAllString(strings.ReplaceAll(strings.TrimPrefix(r.Path, "/api/v1"), "{", "by-"), -1) {
+	path := strings.ReplaceAll(strings.TrimPrefix(r.Path, order.APIPath), "{", "by-")
+	for _, word := range regexp.MustCompile(`[a-z0-9]+`).FindAllString(path, -1) {
 		id += capital(word)
 	}
 	return id

@@ -404,7 +404,8 @@ func TestOpenAPI(t *testing.T) {
 		if doc.Paths[r.Path][strings.ToLower(r.Method)] == nil {
 			t.Errorf("%s %s is not in the document", r.Method, r.Path)
 		}
-		path := strings.NewReplacer("{member}", "w2", "{domain}", "jet", "{tenant}", "acme", "{sub_domain}", "worker").Replace(r.Path)
+		path := strings.NewReplacer("{member}", "w2", "{domain}", "jet", "{tenant}", "acme", "{sub_domain}",
+			"worker").Replace(r.Path)
 		if r.Method != "GET" || strings.Contains(r.Path, "{tenant}") {
 			continue
 		}

@@ -21,7 +21,8 @@ func (s *Server) stateOps() []*order.Op {
 	return []*order.Op{
 		order.Get("/overview", "state, listeners, last reload, clusters and gossip", s.overview).For(public),
 		order.Get("/services", "services with their domains, hosts and load", s.services).For(public),
-		order.Get("/domains", "all domains and sub-domains with their members, load and latency", s.domains).For(public),
+		order.Get("/domains", "all domains and sub-domains with their members, load and latency",
+			s.domains).For(public),
 		order.Get("/members", "all members and their state; rejected members, and why", s.members).For(public),
 		order.Get("/members/{member}", "one member, by ID or DOMAIN%2FID", s.member).For(public),
 		order.Post("/explain", "how Jetway would handle a request, and why; the request is not sent", s.explain).
@@ -75,7 +76,8 @@ func (s *Server) overview(c *order.Call, _ *none) (*Overview, error) {
 	suffering := s.usageProblems(r, tenants.Floods)
 	hideOverviewDetails(r, &v, &tenants)
 	v.Problems = problems(&v, &tenants, unavailableMembers(t, time.Now().UnixNano()), time.Now(),
-		slices.Concat(scalingAlarms(s.deps.Scaler.Status()), suffering, s.databaseProblems(r), s.failingDomains(v.Clusters))...)
+		slices.Concat(scalingAlarms(s.deps.Scaler.Status()), suffering, s.databaseProblems(r),
+			s.failingDomains(v.Clusters))...)
 	return &v, nil
 }
 
@@ -113,7 +115,8 @@ func (s *Server) members(c *order.Call, _ *none) (*MemberList, error) {
 	v := MemberList{Members: []MemberView{}, Rejected: []discovery.Rejection{}}
 	for _, u := range t.Upstreams() {
 		m := u.Status(now).View()
-		if m.DrainedByOperator && m.State == balancer.StateDraining && s.deps.Orders.Table(order.Drains).Get(m.Domain+"/"+m.ID).Value == order.ByScaler {
+		if m.DrainedByOperator && m.State == balancer.StateDraining &&
+			s.deps.Orders.Table(order.Drains).Get(m.Domain+"/"+m.ID).Value == order.ByScaler {
 			m.Reason = "by " + order.ByScaler
 		}
 		v.Members = append(v.Members, m)
@@ -122,7 +125,8 @@ func (s *Server) members(c *order.Call, _ *none) (*MemberList, error) {
 		v.Members = append(v.Members, m.View())
 	}
 	for _, m := range t.Unused() {
-		v.Members = append(v.Members, balancer.MemberStatus{Member: m, State: "unused", Weight: m.Weight, Reason: unusedReason(t, &m)}.View())
+		v.Members = append(v.Members, balancer.MemberStatus{Member: m, State: "unused", Weight: m.Weight,
+			Reason: unusedReason(t, &m)}.View())
 	}
 	hideMemberDetails(c.Request, v.Members)
 	v.Rejected = append(v.Rejected, s.deps.RejectedNodes()...)

@@ -50,7 +50,8 @@ func (s *Server) pageState(c *order.Call, _ *none) (*PageState, error) {
 	if isOperator(c.Request) {
 		shared = &s.pageStates[1]
 	}
-	plain, packed := shared.get(s.deps.Events.Latest(), func(size int) []byte { return s.preparePageState(c.Request, size) })
+	plain, packed := shared.get(s.deps.Events.Latest(),
+		func(size int) []byte { return s.preparePageState(c.Request, size) })
 	respondWith(c, jsonType, plain, func([]byte) []byte { return packed })
 	return nil, nil
 }

@@ -30,9 +30,10 @@ func (s *Server) processOps() []*order.Op {
 		order.Get("/config", "the effective configuration, secrets masked", s.config).Does(order.SlowRead),
 		order.Get("/log-level", "the log level", s.logLevel).For(order.ThisMachine),
 		order.Post("/log-level", "set the log level until the next start", s.setLogLevel).Does(order.LocalChange),
-		order.Post("/reload", "load the configuration file again; 422 if it is invalid", s.reload).Does(order.LocalChange),
-		order.Post("/upgrade", "replace the process by a new one, without a lost request; 409 if this fails", s.upgrade).
-			Does(order.LocalChange),
+		order.Post("/reload", "load the configuration file again; 422 if it is invalid",
+			s.reload).Does(order.LocalChange),
+		order.Post("/upgrade", "replace the process by a new one, without a lost request; 409 if this fails",
+			s.upgrade).Does(order.LocalChange),
 	}
 	if s.cfg.Pprof {
 		ops = append(ops, order.Get(pprofPath, "profiles of the process", profile).

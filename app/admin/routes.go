@@ -133,7 +133,8 @@ func respondWrongMethod(w http.ResponseWriter, ops map[string]*order.Op) {
 		}
 	}
 	w.Header().Set("Allow", strings.Join(methods, ", "))
-	respondError(w, http.StatusMethodNotAllowed, "this method is not allowed here; expected "+strings.Join(methods, " or "))
+	respondError(w, http.StatusMethodNotAllowed,
+		"this method is not allowed here; expected "+strings.Join(methods, " or "))
 }
 
 // encode returns a response as JSON.

@@ -73,7 +73,8 @@ func TestEveryRouteAndScope(t *testing.T) {
 			&order.Op{Method: "GET", Path: pprofPath + "cmdline"})
 		for scope, pattern := range open {
 			for _, r := range routes {
-				want := regexp.MustCompile(`^(`+pattern+`)$`).MatchString(r.Method+" "+r.Path) && !(scope == "tenants" && regexp.MustCompile(`^`+operate+`$`).MatchString(r.Path))
+				want := regexp.MustCompile(`^(`+pattern+`)$`).MatchString(r.Method+" "+r.Path) &&
+					!(scope == "tenants" && regexp.MustCompile(`^`+operate+`$`).MatchString(r.Path))
 				try := func(where string, do func(*http.Request) *httptest.ResponseRecorder) {
 					req := stranger(r.Method, regexp.MustCompile(`\{\w+\}`).ReplaceAllString(r.Path, "x"))
 					if reached = false; scope != "" {
@@ -81,7 +82,8 @@ func TestEveryRouteAndScope(t *testing.T) {
 					}
 					time.Sleep(time.Second) // below all rates
 					if w := do(req); reached != want || !want && w.Code != 401 && w.Code != 403 {
-						t.Errorf("scope %q %s: %s %s gets %d, reached %v", scope, where, r.Method, r.Path, w.Code, reached)
+						t.Errorf("scope %q %s: %s %s gets %d, reached %v", scope, where, r.Method, r.Path, w.Code,
+							reached)
 					}
 				}
 				if try("on the host", s.onHost); scope != "" && !r.IsFor(order.Everybody) {

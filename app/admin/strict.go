@@ -101,7 +101,8 @@ func (r *endpoint) readBody(req *http.Request) (body requestBody, err error) {
 	switch trimmed := bytes.TrimSpace(data); {
 	case len(trimmed) == 0 || string(trimmed) == "null":
 		return body, nil
-	case (r.Method == http.MethodPost || r.Method == http.MethodGet) && !r.CanCreate && r.fields == nil && !isMeantAsJSON(req, trimmed): // as in earlier releases
+	case (r.Method == http.MethodPost || r.Method == http.MethodGet) && !r.CanCreate && r.fields == nil &&
+		!isMeantAsJSON(req, trimmed):
 		return requestBody{ignored: true}, r.checkForm(string(trimmed), query)
 	}
 	fields, err := order.ReadObject(data)

@@ -92,10 +92,11 @@ func (s *Server) tenantOps() []*order.Op {
 	return []*order.Op{
 		order.Get("/tenants", "a page of the tenants, the state of their directory, and the busiest ones", s.tenants).
 			ForTenants().Does(order.SlowRead),
-		order.Get("/tenants/known", "all known tenants, as a tenants file without their hosts and orders", s.knownTenants).
-			ForTenants().Does(order.SlowRead).As(csvType),
-		order.Get("/tenants/{tenant}", "one tenant: id, state, plan, hosts, settings, where its requests go, its quotas, "+
-			"and its figures of the last hour", s.tenant).For(order.SignUpCode | order.OneTenant),
+		order.Get("/tenants/known", "all known tenants, as a tenants file without their hosts and orders",
+			s.knownTenants).ForTenants().Does(order.SlowRead).As(csvType),
+		order.Get("/tenants/{tenant}",
+			"one tenant: id, state, plan, hosts, settings, where its requests go, its quotas, "+
+				"and its figures of the last hour", s.tenant).For(order.SignUpCode | order.OneTenant),
 	}
 }
 

@@ -23,7 +23,8 @@ func (a api) certificatesCommand() *cobra.Command {
 		return a.generate(c, call[admin.CertificateList]{
 			Route: "POST /certificates/{host}/" + verb, Args: []string{"host"}, Print: print})
 	}
-	c := a.generate(&cobra.Command{Use: "certificates", Short: "Show the certificates for clients, renew or revoke them",
+	c := a.generate(&cobra.Command{Use: "certificates",
+		Short: "Show the certificates for clients, renew or revoke them",
 		Long: `Shows all certificates that clients get: those from files, and those that Jetway
 orders by itself (section acme).
 

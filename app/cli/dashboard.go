@@ -2,8 +2,8 @@ package cli
 
 import (
 	"fmt"
+	"io"
 	"net"
-	"net/http"
 	"net/url"
 	"os"
 
@@ -12,7 +12,7 @@ import (
 	"jetway/app/admin"
 )
 
-func dashboardCommand() *cobra.Command {
+func (a api) dashboardCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "dashboard",
 		Short: "Print a link that logs you in to the dashboard",
@@ -30,15 +30,9 @@ The page of a former or unknown name shows the default domain, also if it is ref
 and no hint of a rename. Usage there can be 20 seconds old. Requests at admin.host
 count under the empty name.`,
 		Example: "  jetway dashboard",
-		Args:    noArguments,
 	}
-	cl := clientFlags(c)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		var v admin.LoginLink
-		if _, err := cl.callJSON(c.Context(), http.MethodPost, "/api/v1/login/link", &v); err != nil {
-			return err
-		}
-		if _, err := fmt.Fprintln(c.OutOrStdout(), v.URL); err != nil {
+	print := func(w io.Writer, v *admin.LoginLink) error {
+		if _, err := fmt.Fprintln(w, v.URL); err != nil {
 			return err
 		}
 		if v.HostURL != "" {
@@ -53,5 +47,5 @@ count under the empty name.`,
 		}
 		return nil
 	}
-	return c
+	return a.generate(c, call[admin.LoginLink]{Route: "POST /login/link", Print: print})
 }

@@ -19,7 +19,8 @@ import (
 
 // withRanking completes "tenants top" for n tenants. With its flags, it shows the figures of the last hour, and
 // without them it calls printBusiest.
-func (a api) withRanking(c *cobra.Command, n *int, printBusiest func(io.Writer, *admin.TenantsOverview) error) *cobra.Command {
+func (a api) withRanking(c *cobra.Command, n *int,
+	printBusiest func(io.Writer, *admin.TenantsOverview) error) *cobra.Command {
 	busiest, ranking := a.op("GET /tenants"), a.op("GET /figures")
 	caller := newCaller(c, &order.Op{}, "top")
 	by := c.Flags().String("by", "", "show the figures of the last hour, which also have the refusals by quotas, "+

@@ -52,10 +52,13 @@ type call[T any] struct {
 	Route string
 	// Args are the parameters that its arguments give. Each other one of the query is a flag.
 	Args []string
-	// Omits are parameters that get no flag, because Print has no use for them. The command checks its arguments itself.
+	// Omits are parameters that get no flag, because Print has no use for them. The command checks its arguments
+	// itself.
 	Omits []string
 	// Values returns the values of Args, if these are not just the arguments.
 	Values func(args []string) ([]string, error)
+	// Body returns the body of the request, for a command that makes it of files or of flags of its own.
+	Body func(args []string) (any, error)
 	// List is the route that it calls without arguments, if that is another one.
 	List  string
 	Print func(w io.Writer, v *T) error
@@ -65,19 +68,23 @@ type call[T any] struct {
 
 // generate completes a command. Unless that has its own check, it needs each argument.
 func (a api) generate[T any](c *cobra.Command, spec call[T]) *cobra.Command {
-	op := a.op(spec.Route)
-	caller := newCaller(c, op, slices.Concat(spec.Args, spec.Omits)...)
+	caller := newCaller(c, a.op(spec.Route), slices.Concat(spec.Args, spec.Omits)...)
 	c.RunE = func(_ *cobra.Command, args []string) (err error) {
-		op := op
+		route, values := spec.Route, args
 		if spec.List != "" && len(args) == 0 {
-			op = a.op(spec.List)
+			route = spec.List
 		} else if spec.Values != nil {
-			if args, err = spec.Values(args); err != nil {
-				return err
-			}
+			values, err = spec.Values(args)
+		}
+		if err == nil && spec.Body != nil {
+			caller.body, err = spec.Body(args)
+		}
+		if err != nil {
+			return err
 		}
 		v := new(T)
-		if err = caller.send(op, args, v, func(w io.Writer) error { return spec.Print(w, v) }); err == nil && spec.Then != nil {
+		err = caller.send(a.op(route), values, v, func(w io.Writer) error { return spec.Print(w, v) })
+		if err == nil && spec.Then != nil {
 			return spec.Then(caller.client, v)
 		}
 		return err
@@ -128,6 +135,7 @@ type caller struct {
 	*client
 	c      *cobra.Command
 	args   []string // see call.Args
+	body   any      // see call.Body; nil: it has the arguments that are fields
 	output outputFormat
 }
 
@@ -187,7 +195,7 @@ func (o *caller) send(op *order.Op, values []string, into order.Response, print 
 		defer func() { o.progress.end(); o.progress = nil }()
 	}
 	path, fields := o.requestOf(op, values)
-	var body any
+	body := o.body
 	if len(fields) > 0 {
 		body = fields
 	}

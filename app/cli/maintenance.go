@@ -15,7 +15,8 @@ import (
 func (a api) maintenanceCommand() *cobra.Command {
 	change := func(c *cobra.Command) *cobra.Command {
 		return a.generate(c, call[order.MaintenanceList]{
-			Route: "POST /services/{service}/maintenance/" + c.Name(), Args: []string{"service"}, Print: printMaintenance})
+			Route: "POST /services/{service}/maintenance/" + c.Name(), Args: []string{"service"},
+			Print: printMaintenance})
 	}
 	c := a.generate(&cobra.Command{
 		Use:   "maintenance",

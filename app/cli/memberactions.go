@@ -182,10 +182,11 @@ A peer that starts alone with a new folder lacks this size, and can stop members
 		if len(args) == 2 {
 			done = "size set to " + args[1] + "; autoscaling is off until --release"
 		}
-		return caller.send(scale, append([]string{domain, sub}, args[1:]...), &order.ScaleResponse{}, func(w io.Writer) error {
-			fmt.Fprintf(w, "%s/%s: %s\n", domain, sub, done)
-			return nil
-		})
+		return caller.send(scale, append([]string{domain, sub}, args[1:]...), &order.ScaleResponse{},
+			func(w io.Writer) error {
+				fmt.Fprintf(w, "%s/%s: %s\n", domain, sub, done)
+				return nil
+			})
 	}
 	return c
 }

@@ -81,7 +81,8 @@ Without a tenant, it shows the progress of all moves.`,
 	pauseFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		given, op := queryOf(c, "to", "service", "dry-run"), move
-		o := &cutover{c: c, cl: caller.client, output: caller.output, tenant: c.Flags().Arg(0), to: given.Get("to"), id: finish}
+		o := &cutover{c: c, cl: caller.client, output: caller.output, tenant: c.Flags().Arg(0), to: given.Get("to"),
+			id: finish}
 		switch {
 		case isCutover:
 			return o.run(args[1:], given.Has("dry_run"))

@@ -29,7 +29,8 @@ func pauseFlags(c *cobra.Command) {
 }
 
 func (a api) tenantsOrders() *cobra.Command {
-	return a.generate(&cobra.Command{Use: "orders", Short: "Show the pauses, states and cutovers that operators have ordered",
+	return a.generate(&cobra.Command{Use: "orders",
+		Short:   "Show the pauses, states and cutovers that operators have ordered",
 		Long:    "Shows the tenants that are paused, that have a state from \"jetway tenants state\",\nor whose cutover the configuration does not have yet. After a rename in an SQL or\nHTTP directory, only \"jetway orders --tenant NAME\" is sure to have the tenant.",
 		Example: "  jetway tenants orders", Args: noArguments,
 	}, call[order.OrderList]{Route: "GET /orders", Omits: []string{"top"},
@@ -46,7 +47,8 @@ func (a api) tenantsOrders() *cobra.Command {
 					say(order.StatesText(t.States))
 				}
 				for _, service := range slices.Sorted(maps.Keys(t.Cutovers)) {
-					say(fmt.Sprintf("in %s by a cutover in service %s, until the configuration says the same", t.Cutovers[service], service))
+					say(fmt.Sprintf("in %s by a cutover in service %s, until the configuration says the same",
+						t.Cutovers[service], service))
 				}
 			}
 			return nil

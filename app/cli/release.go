@@ -24,7 +24,8 @@ import (
 
 // releaseCommand returns the command "release".
 func (a api) releaseCommand() *cobra.Command {
-	start := a.releaseOrder("start", "Begin to take the tenants of a service to another domain", `Takes some tenants of a service to the domain with its new version. Their new
+	start := a.releaseOrder("start", "Begin to take the tenants of a service to another domain",
+		`Takes some tenants of a service to the domain with its new version. Their new
 sessions begin there, and existing ones stay in the old domain until they end.
 
 With --steps, Jetway compares the errors and times of each tenant with its own
@@ -39,13 +40,15 @@ start.`,
 		`  jetway release start shop --to shop-v2 --steps 1,10,50,100 --every 10m --wait
   jetway release start shop --to shop-v2 --tenants acme.com --plans free --percent 5 --dry-run`)
 	c := commandGroup("release", "Take the tenants of a service to a new version, step by step", start,
-		a.releaseOrder("advance", "Add tenants to a release", `Adds tenants to a release: those that you name, or else those of its next step.
+		a.releaseOrder("advance", "Add tenants to a release",
+			`Adds tenants to a release: those that you name, or else those of its next step.
 No tenant goes back.`, "  jetway release advance shop\n  jetway release advance shop --percent 25"),
 		a.releaseOrder("abort", "Take a release back",
 			"Takes all tenants back to the old domain at once, also their sessions.\n"+
 				"WebSockets and streams at the new version are closed.",
 			"  jetway release abort shop"),
-		a.releaseOrder("finish", "Give the new domain all tenants of the old one", `Gives the new domain all tenants of the old one. Afterwards, move its members
+		a.releaseOrder("finish", "Give the new domain all tenants of the old one",
+			`Gives the new domain all tenants of the old one. Afterwards, move its members
 to the old domain in the configuration, and remove the new domain. With gossip,
 first run new members in both domains and stop the old version: the new domain
 gets the requests until a reload removes it. If you only remove it, its tenants

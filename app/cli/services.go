@@ -56,7 +56,7 @@ To find a single session of any mode, use "jetway sessions find".`,
 		}
 		return t.flush()
 	}})
-	c.AddCommand(sessionsFind())
+	c.AddCommand(a.sessionsFind())
 	return c
 }
 

@@ -43,7 +43,8 @@ A load balancer that was away since the drain begins these 30 seconds anew for a
 		}
 		return nil
 	}
-	c = a.memberActionCommand(c, verb, func(args []string) []string { return []string{balancer.SiteMemberName(args[0])} })
+	c = a.memberActionCommand(c, verb,
+		func(args []string) []string { return []string{balancer.SiteMemberName(args[0])} })
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		err := run(c, args)

@@ -42,7 +42,8 @@ func printTraced(w io.Writer, v *order.TracedTenants) error {
 		fmt.Fprintln(w, "no tenant is traced in full")
 	}
 	for _, t := range v.Tenants {
-		fmt.Fprintf(w, "all requests of %s are traced until %s\n", printable(t.Name), t.Until.Local().Format(time.DateTime))
+		fmt.Fprintf(w, "all requests of %s are traced until %s\n", printable(t.Name),
+			t.Until.Local().Format(time.DateTime))
 	}
 	return nil
 }

@@ -79,7 +79,8 @@ CSV lacks long_work_seconds.`,
 			parameters.Set("records", "1")
 		}
 		get := parameters.Get
-		q, err := (&admin.UsageRequest{From: get("from"), To: get("to"), Tenant: get("tenant"), Records: output == "records"}).Query()
+		q, err := (&admin.UsageRequest{From: get("from"), To: get("to"), Tenant: get("tenant"),
+			Records: output == "records"}).Query()
 		if print == nil {
 			err = fmt.Errorf("--output is %q, expected table, json, csv or records", output)
 		}

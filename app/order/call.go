@@ -164,8 +164,8 @@ func (op *Op) readInput(c *Call) (reflect.Value, error) {
 	return in, nil
 }
 
-// catchUpOnNames comes before an order for tenants. A name can have another tenant by now, and an order finds it before it asks
-// the others.
+// catchUpOnNames comes before an order for tenants. A name can have another tenant by now, and an order finds it
+// before it asks the others.
 func (op *Op) catchUpOnNames(c *Call) error {
 	var names []string
 	for _, p := range op.Params {
@@ -224,8 +224,8 @@ func (c *Call) directoryHas(name string) bool {
 	return outcome == tenant.Known || outcome == tenant.Inactive
 }
 
-// Order gives an order of a kind, unless this is a dry run. It returns when the order is saved and all others have it, as
-// far as they can.
+// Order gives an order of a kind, unless this is a dry run. It returns when the order is saved and all others have it,
+// as far as they can.
 func (c *Call) Order(kind string, plan func() ([]store.Record, error)) error {
 	return c.give(kind, store.Order{Plan: plan})
 }

@@ -35,7 +35,8 @@ func TestNewKind(t *testing.T) {
 	if _, err := run(paint, map[string]string{"wall": "north", "coats": "4"}); err == nil || effect != "" {
 		t.Errorf("a wrong parameter: %v, effect %q", err, effect)
 	}
-	if r, err := run(paint, map[string]string{"wall": "north"}); err != nil || effect != "1" || len(HeadOf(r).Lacking) > 0 {
+	if r, err := run(paint, map[string]string{"wall": "north"}); err != nil || effect != "1" ||
+		len(HeadOf(r).Lacking) > 0 {
 		t.Errorf("%+v, %v, effect %q", r, err, effect)
 	}
 	r, err := run(list.Ops[0], nil)

@@ -38,8 +38,8 @@ func signUps() Kind {
 			Delete(one+"/keys/{sha256}", "revoke an API key of a tenant", deleteKey).ForTenants(),
 			Get("/stored-tenants", "all that the store has of its tenants, for an export", exportTenants).
 				Does(SlowRead),
-			Post("/stored-tenants", "add or replace many tenants in the store, also while another directory is in use", importTenants).
-				WithBodyMax(16 << 20).OncePerKey(),
+			Post("/stored-tenants", "add or replace many tenants in the store, also while another directory is in use",
+				importTenants).WithBodyMax(16 << 20).OncePerKey(),
 		},
 		Deleted: func(e *Env, gone Deletions) { // of another directory, from which the store has a copy
 			for id, d := range gone {

@@ -297,7 +297,8 @@ func TestCrashWhileANameIsFreed(t *testing.T) {
 		}
 		created := len(disk.all)
 		for _, disk.isFull = range []bool{true, false} {
-			if _, err := c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { edit(t); return nil }, nil, nil); (err != nil) != disk.isFull {
+			if _, err := c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { edit(t); return nil },
+				nil, nil); (err != nil) != disk.isFull {
 				t.Fatalf("%s: %v", what, err)
 			}
 		}

@@ -216,7 +216,8 @@ func setState(c *Call, in *struct {
 	if in.IfMatch == "" || !c.usesStore() {
 		return giveState(c, o, s)
 	}
-	_, refusal := c.changeOne(&aTenant{Tenant: in.Tenant, IfMatch: in.IfMatch}, func(*stored.Tenant) error { return nil },
+	_, refusal := c.changeOne(&aTenant{Tenant: in.Tenant, IfMatch: in.IfMatch},
+		func(*stored.Tenant) error { return nil },
 		nil, func(*stored.Tenant) { v, err = giveState(c, o, s) })
 	return v, cmp.Or(refusal, err)
 }

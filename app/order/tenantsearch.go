@@ -64,7 +64,8 @@ func (e *Env) ListTenants(q *TenantQuery) (TenantPage, error) {
 		if f := tenants.Peek(name); f.Identity() != 0 {
 			row := e.RowOf(&f)
 			if q.Details {
-				row.PlanInEffect, row.ServedBy, row.Trouble = tenants.PlanName(name, f.Plan), filter.table.DomainsOf(&f), q.Troubles[name]
+				row.PlanInEffect, row.ServedBy, row.Trouble = tenants.PlanName(name, f.Plan),
+					filter.table.DomainsOf(&f), q.Troubles[name]
 			}
 			page.Tenants = append(page.Tenants, row)
 		}

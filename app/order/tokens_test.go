@@ -61,7 +61,8 @@ func TestTokenFollowsRenameAcrossDirectories(t *testing.T) {
 	if err := c.changeStored(func(w *stored.Draft) error { _, err := w.Create("acme", 1, ""); return err }, nil, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { t.Rename("bolt"); return nil }, nil, nil); err != nil {
+	if _, err := c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { t.Rename("bolt"); return nil },
+		nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	ofStore := e.issuerOf(1)

@@ -175,7 +175,8 @@ func TestEveryEndpoint(t *testing.T) {
 	f("POST", "/api/v1/zones/z/undrain", "", 404, "no member is in zone")
 	f("GET", "/api/v1/tenants/acme.com/hosts/a.test", "", 404, "has no host")
 	f("POST", "/api/v1/tenants/acme.com/hosts/a.test/check", "", 404, "has no host")
-	for _, route := range []string{"POST ", "PATCH /acme", "PUT /acme", "PUT /acme/hosts/a.test", "DELETE /acme/hosts/a.test",
+	for _, route := range []string{"POST ", "PATCH /acme", "PUT /acme", "PUT /acme/hosts/a.test",
+		"DELETE /acme/hosts/a.test",
 		"GET /acme/keys", "POST /acme/keys", "DELETE /acme/keys/ab", "DELETE /acme"} {
 		method, path, _ := strings.Cut(route, " ")
 		f(method, "/api/v1/tenants"+path, "", 409, "jetway tenants ") // they are in a file

@@ -93,7 +93,8 @@ func TestRepeatsAtTheSameTime(t *testing.T) {
 			t.Errorf("got %d %s, and the first caller %s", r.status, r.text, results[0].text)
 		}
 	}
-	if keys := all[1].must(t, "GET", "/tenants/acme/keys", "").text; secrets != 1 || strings.Count(keys, "sha256") != 1 {
+	if keys := all[1].must(t, "GET", "/tenants/acme/keys", "").text; secrets != 1 ||
+		strings.Count(keys, "sha256") != 1 {
 		t.Errorf("%d callers got a secret, and the tenant has %s", secrets, keys)
 	}
 }
@@ -113,7 +114,8 @@ func TestWriteBack(t *testing.T) {
 	for _, method := range []string{"PATCH", "PUT"} {
 		response := b.must(t, method, "/tenants/acme", read.text).text
 		for _, body := range []string{read.text, string(list.Tenants[0]), response} {
-			if r := b.must(t, method, "/tenants/acme", body, "If-Match", read.ETag); !r.Unchanged || r.ETag != read.ETag {
+			if r := b.must(t, method, "/tenants/acme", body, "If-Match", read.ETag); !r.Unchanged ||
+				r.ETag != read.ETag {
 				t.Errorf("%s of %s gives %s", method, body, r.text)
 			}
 		}

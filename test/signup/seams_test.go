@@ -303,7 +303,8 @@ func TestSignUpRepeatsAfterRename(t *testing.T) {
 	b := start(t, 1, options{})[0]
 	first := b.must(t, "POST", "/tenants", `{"name": "acme"}`, "Idempotency-Key", "one")
 	b.mustRun(t, "tenants", "set", "acme", "--name", "acme2")
-	for key, body := range map[string]string{"one": `{"name": "acme"}`, "": fmt.Sprintf(`{"name": "acme", "id": %d}`, first.ID)} {
+	for key, body := range map[string]string{"one": `{"name": "acme"}`,
+		"": fmt.Sprintf(`{"name": "acme", "id": %d}`, first.ID)} {
 		if r := b.must(t, "POST", "/tenants", body, "Idempotency-Key", key); r.status != 200 || r.ID != first.ID {
 			t.Errorf("%s gives %d %s", body, r.status, r.text)
 		}
