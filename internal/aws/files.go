@@ -63,7 +63,8 @@ func checkProfiles(path string) error {
 	const skipped = `\x{feff}|\x00|\r[^\n]|\A(?:\s|[#;].*\n)*[^\s#;[]|(?m:^aws_\w*access_key\w*[ \t]*=[ \t\r]*$)`
 	if at := regexp.MustCompile(skipped).FindStringIndex(saved); at != nil {
 		line := 1 + strings.Count(saved[:at[1]-1], "\n")
-		return fmt.Errorf("%q has no profile or setting in plain UTF-8, without a byte order mark, in line %d", path, line)
+		return fmt.Errorf("%q has no profile or setting in line %d, or is not UTF-8 without a byte order mark",
+			path, line)
 	}
 	return nil
 }

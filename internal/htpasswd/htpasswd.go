@@ -175,7 +175,8 @@ type line struct {
 }
 
 func parse(content string) iter.Seq[line] {
-	form := regexp.MustCompile(`^(?:\$(1|apr1|5|6)\$(?:rounds=(\d{4,7})\$)?[^$]{0,16}\$([./\w]{22,86})|\{SHA\}[+/\w]{27}=|\$2[aby]\$\d\d\$[./\w]{53})$`)
+	form := regexp.MustCompile(`^(?:\$(1|apr1|5|6)\$(?:rounds=(\d{4,7})\$)?[^$]{0,16}\$([./\w]{22,86})|` +
+		`\{SHA\}[+/\w]{27}=|\$2[aby]\$\d\d\$[./\w]{53})$`)
 	return func(yield func(line) bool) {
 		for i, s := range strings.Split(content, "\n") {
 			l := line{number: i + 1, text: strings.TrimLeft(strings.TrimRightFunc(s, unicode.IsSpace), " \t")}

@@ -102,7 +102,8 @@ func noCertificate(path string, blocks []block) error {
 			return &Error{path, problem.New(fmt.Sprintf("contains no certificate that can be used; the block %s fails with %q", b, err), "a certificate that follows RFC 5280")}
 		}
 	}
-	return &Error{path, problem.New(fmt.Sprintf("contains no certificate that can be used, but a block %s", b), "certificates in "+plainPEM)}
+	what := fmt.Sprintf("contains no certificate that can be used, but a block %s", b)
+	return &Error{path, problem.New(what, "certificates in "+plainPEM)}
 }
 
 func damaged(path string, b *block) error { return &Error{path, b.damageError()} }

@@ -12,8 +12,8 @@ import (
 	"modernc.org/sqlite"
 )
 
-// SQLite opens a file of SQLite for reading. Each call opens the file again, because it can be replaced. Of the options,
-// it uses Connections, and GiveUpAfter as the time to wait for a program that writes.
+// SQLite opens a file of SQLite for reading. Each call opens the file again, because it can be replaced. Of the
+// options, it uses Connections, and GiveUpAfter as the time to wait for a program that writes.
 func SQLite(path string, o Options) *sql.DB {
 	wait := fmt.Sprintf("_pragma=busy_timeout(%d)", o.GiveUpAfter.Milliseconds())
 	db := sql.OpenDB(sqliteFile{path, wait})
