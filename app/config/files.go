@@ -96,10 +96,10 @@ func fileContent[T any](parse func([]byte) (T, error)) func(path string) error {
 	}
 }
 
-// fileWithNotes is fileContent for a file that can have parts which do not count.
+// fileWithNotes is fileContent for a file that can have parts which do not count. It reads as filters do.
 func fileWithNotes(check func([]byte) (ignored []error, _ error)) func(path string) error {
 	return func(path string) error {
-		data, err := readSmallFile(path)
+		data, err := readFilterFile(path)
 		if err != nil {
 			return err
 		}

@@ -62,7 +62,10 @@ func (u *Users) Add(content string) error {
 // Usable returns a file for Add. It lacks the users that have an unusable line, or two lines, because the other one can be
 // an old password. ignored says which, like the error of Add. err says that it is another kind of file.
 func Usable(content string) (usable string, ignored []error, err error) {
-	normal, err := text.Normalize([]byte(HideReturnsInNames(content))) // a caller can take a file with a NUL for no text, and leave it as it is
+	if !strings.HasPrefix(content, "\xff\xfe") && !strings.HasPrefix(content, "\xfe\xff") {
+		content = strings.ReplaceAll(content, "\x00", "\x01") // outside UTF-16, it spoils only its line
+	}
+	normal, err := text.Normalize([]byte(HideReturnsInNames(content))) // a caller leaves a file with a NUL as it is
 	if err != nil {
 		return "", nil, err
 	}
