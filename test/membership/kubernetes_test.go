@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -91,16 +92,16 @@ func TestKubernetesPeers(t *testing.T) {
 	t.Parallel()
 	api := startAPIServer(t)
 	api.Service("ns", "jetway-peers")
-	var balancers []*harness.Jetway
+	fleet := harness.NewFleet(t)
 	for i := range 2 {
-		s := newSite(t)
+		s, n := newSite(t), fleet.Add("")
 		s.gossip, s.membership = 0, "  kubernetes: {kubeconfig: kubeconfig}\n"
-		port := harness.FreePort(t)
+		n.Name, n.Unlisted = fmt.Sprint("lb", i), true
+		port := netip.MustParseAddrPort(n.Peer).Port()
 		api.Pods("ns", "jetway-peers", fmt.Sprint("peers-", i), fmt.Sprint("jetway-peer:", port), fmt.Sprintf("lb%d 127.0.0.1 ready", i))
-		conf := strings.Replace(s.conf(), "loadbalancer:\n", fmt.Sprintf("standby: {listen: \"127.0.0.1:%d\", key_file: peer.key}\nloadbalancer:\n  name: lb%d\n", port, i), 1)
-		balancers = append(balancers, harness.Start(t, conf, append(api.files(), harness.WithFile("peer.key", strings.Repeat("A", 43)+"=\n"))...))
+		n.Start(s.conf(), api.files()...)
 	}
-	for i, j := range balancers {
+	for i, j := range fleet.Nodes {
 		peer := fmt.Sprintf(`"name":"lb%d"`, 1-i)
 		harness.Eventually(t, "the peer is connected", func() bool {
 			_, text := j.Get("/api/v1/peers")

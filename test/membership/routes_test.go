@@ -412,14 +412,9 @@ func TestNoTenantGetsTheHostOfARoute(t *testing.T) {
 	r.start()
 	call := func(method, path string, want int) {
 		t.Helper()
-		req, _ := http.NewRequest(method, "http://jetway/api/v1/tenants"+path, nil)
-		res, err := r.j.Operator().Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer res.Body.Close()
-		if text, _ := io.ReadAll(res.Body); res.StatusCode != want || want == 422 && !strings.Contains(string(text), "host of a route") {
-			t.Errorf("%s: %d %s", path, res.StatusCode, text)
+		status, text := r.j.Call(method, "/api/v1/tenants"+path, "")
+		if status != want || want == 422 && !strings.Contains(text, "host of a route") {
+			t.Errorf("%s: %d %s", path, status, text)
 		}
 	}
 	const target = "?target=shop.test"

@@ -337,14 +337,7 @@ func (s *routedSite) take() map[string][]string {
 // post sends a change to the API, which responds when it is done.
 func (s *routedSite) post(order string) {
 	s.t.Helper()
-	res, err := s.Operator().Post("http://"+s.Admin+"/api/v1/"+order, "", nil)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	defer res.Body.Close()
-	if text, _ := io.ReadAll(res.Body); res.StatusCode != 200 {
-		s.t.Fatalf("%s: %d %s", order, res.StatusCode, text)
-	}
+	s.MustPost(s.t, "/api/v1/"+order)
 }
 
 // await waits until a member is in a state.

@@ -435,16 +435,11 @@ func TestLongAdminRequest(t *testing.T) {
   admin: {address: %q, pprof: true}
 services: {s: {hosts: [a.test], respond: 200}}`, harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))))
 	get := func(path string) (string, error) {
-		res, err := j.Operator().Get("http://jetway/debug/pprof/" + path)
-		if err != nil {
-			return "", err
+		status, body := j.Call("GET", "/debug/pprof/"+path, "")
+		if status != http.StatusOK {
+			return "", fmt.Errorf("%d: %s", status, body)
 		}
-		defer res.Body.Close()
-		body, err := io.ReadAll(res.Body)
-		if res.StatusCode != http.StatusOK {
-			err = fmt.Errorf("%s: %s", res.Status, body)
-		}
-		return string(body), err
+		return body, nil
 	}
 	ended := make(chan error, 1)
 	go func() { _, err := get("profile?seconds=5"); ended <- err }()

@@ -48,13 +48,10 @@ services: {app: {hosts: ["*"], members: [%s], health: {type: none, slow_start: 0
 	order := func(path, body string) {
 		t.Helper()
 		harness.EventuallyNil(t, path, func() error {
-			res, err := j.Operator().Post("http://jetway/api/v1/services/app/release/"+path, "application/json", strings.NewReader(body))
-			if err != nil {
-				return err
-			}
-			defer res.Body.Close()
-			if text, _ := io.ReadAll(res.Body); res.StatusCode/100 != 2 {
-				return fmt.Errorf("%s: %s", res.Status, text)
+			status, text := j.Call("POST", "/api/v1/services/app/release/"+path, body,
+				"Content-Type", "application/json")
+			if status/100 != 2 {
+				return fmt.Errorf("%d: %s", status, text)
 			}
 			return nil
 		})

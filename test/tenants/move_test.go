@@ -60,16 +60,10 @@ services:
 		who, _, _ := strings.Cut(string(body), " ")
 		return who
 	}
-	operator := j.Operator()
 	move := func(query string, status int) {
 		t.Helper()
-		res, err := operator.Post("http://"+j.Admin+"/api/v1/tenants/acme.com/move"+query, "", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer res.Body.Close()
-		if body, _ := io.ReadAll(res.Body); res.StatusCode != status {
-			t.Fatalf("move%s: %d %s", query, res.StatusCode, body)
+		if got, body := j.Call("POST", "/api/v1/tenants/acme.com/move"+query, ""); got != status {
+			t.Fatalf("move%s: %d %s", query, got, body)
 		}
 	}
 	f := func(when string, c *http.Client, tenant, want string) {

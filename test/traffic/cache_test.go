@@ -80,13 +80,7 @@ func (s *cacheScene) member(domain string) int {
 }
 
 func (s *cacheScene) order(path string) {
-	res, err := s.jetway.Operator().Post("http://"+s.jetway.Admin+"/api/v1/"+path, "", nil)
-	if err != nil {
-		s.t.Error(err)
-		return
-	}
-	defer res.Body.Close()
-	if text, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusOK {
+	if status, text := s.jetway.Call("POST", "/api/v1/"+path, ""); status != http.StatusOK {
 		s.t.Errorf("%s: %s", path, text)
 	}
 }
