@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"maps"
 	"slices"
 
 	"jetway/internal/metrics"
@@ -61,7 +62,7 @@ func (a *Address) Metrics(absent func() []string) metrics.Collector {
 		metrics.Counters("peer_records_applied_total{peer,kind}", "Records of the peer that changed something here, by kind.", each(func(v *PeerView, send metrics.Send) {
 			counts := map[string]uint64{}
 			if m.alsoApplied != nil {
-				counts = m.alsoApplied(StableNode(v.NodeID))
+				maps.Copy(counts, m.alsoApplied(StableNode(v.NodeID)))
 			}
 			for kind, n := range v.Counts.RecordsApplied {
 				counts[kind] += n
