@@ -30,11 +30,13 @@ const (
 	ByAll   = BySubDomain<<1 - 1
 )
 
-// kindKeys has the key of each kind, in the order of their bits.
-var kindKeys = [...]string{"credential", "basic_auth", "forward_auth", "respond", "domain", "sub_domain"}
+// kindKeys returns the key of each kind, in the order of their bits.
+func kindKeys() [6]string {
+	return [...]string{"credential", "basic_auth", "forward_auth", "respond", "domain", "sub_domain"}
+}
 
 func (k Kinds) keys() (list []string) {
-	for i, key := range kindKeys {
+	for i, key := range kindKeys() {
 		if k&(1<<i) != 0 {
 			list = append(list, key)
 		}
@@ -66,7 +68,7 @@ func (r *Rule) routeKinds() Kinds {
 // Gives returns the kinds that the rule sets or lifts, also for the requests of narrower rules.
 func (r *Rule) Gives() Kinds {
 	kinds := r.guardKinds() | r.routeKinds() | ByCredential.when(r.Filters.Credential != "")
-	for i, key := range kindKeys {
+	for i, key := range kindKeys() {
 		kinds |= Kinds(1 << i).when(slices.Contains(r.Filters.Off, key))
 	}
 	return kinds
