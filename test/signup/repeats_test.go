@@ -146,3 +146,17 @@ func TestWriteBack(t *testing.T) {
 	}
 	contains(t, b.must(t, "GET", "/orders", "").text, "Please pay.")
 }
+
+// TestRepeatedAdvanceTakesOneStep: without a key, each call would take the next one.
+func TestRepeatedAdvanceTakesOneStep(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	for range 2 {
+		b.must(t, "POST", "/services/app/release/start", `{"to": "private", "steps": [1, 10, 50]}`, idempotencyKey, "k")
+		contains(t, b.must(t, "POST", "/services/app/release/advance", "", idempotencyKey, "k").text, `"percent": 10`)
+	}
+	if status := b.must(t, "GET", "/releases", "").text; strings.Contains(status, `"percent": 50`) {
+		t.Errorf("the release has taken two steps: %s", status)
+	}
+}
