@@ -237,7 +237,7 @@ func (p *movePlan) planHost(m *Move, h *Host, old *Cluster, current *activeMove)
 }
 
 // replaceCurrent ends the tenant's moves in the services of the new ones. If the result can be
-// said by one move without a service, it takes that form, which peers of earlier releases know, unless perService is set.
+// said by one move without a service, it takes that form, unless perService is set.
 func (p *movePlan) replaceCurrent(perService bool) {
 	var services []string
 	for _, m := range p.moves {

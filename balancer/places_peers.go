@@ -13,7 +13,7 @@ const placesSyncInterval = 500 * time.Millisecond
 // placesReport says what a load balancer uses of the clusters. The keys are domain/sub-domain
 // and domain/ID.
 type placesReport struct {
-	Clusters map[string]clusterShare `json:",omitempty"`
+	Clusters map[string]fair.Tenants `json:",omitempty"`
 	Members  map[string]memberUse    `json:",omitempty"`
 	// Broken has the tenants whose requests broke a member, see ListenerView.RecordBroken.
 	Broken map[string][]uint64 `json:",omitempty"`
@@ -21,13 +21,6 @@ type placesReport struct {
 	// per second, see PoolState.updateRequestRate.
 	Zone     string             `json:",omitempty"`
 	Requests map[string]float64 `json:",omitempty"`
-}
-
-// clusterShare says which tenants use a cluster. Load balancers up to 0.2.0 read only Needed and Weights.
-type clusterShare struct {
-	fair.Tenants
-	Needed  int64 `json:",omitempty"` // requests in flight
-	Weights int64 `json:",omitempty"` // not 0 if a tenant uses it
 }
 
 type memberUse struct {
@@ -75,11 +68,11 @@ func (r *Router) syncPlaces(now int64) {
 	}
 	r.placesSyncedAt = now
 	table := r.Table()
-	own := placesReport{Clusters: map[string]clusterShare{}, Members: map[string]memberUse{}, Broken: map[string][]uint64{}, Zone: table.zone, Requests: map[string]float64{}}
+	own := placesReport{Clusters: map[string]fair.Tenants{}, Members: map[string]memberUse{}, Broken: map[string][]uint64{}, Zone: table.zone, Requests: map[string]float64{}}
 	for _, c := range table.Pools() {
 		s := c.State
 		if tenants := s.sharing.tenants.Report(now); tenants.Recent != nil {
-			own.Clusters[c.Config.Key.String()] = clusterShare{tenants, max(s.AllInFlight()-s.Waiting(), 0), 1}
+			own.Clusters[c.Config.Key.String()] = tenants
 		}
 		if n := s.updateRequestRate(seconds); n > 0 && own.Zone != "" {
 			own.Requests[c.Config.Key.String()] = n
@@ -109,8 +102,7 @@ func (r *Router) syncPlaces(now int64) {
 	for _, c := range table.Pools() {
 		for _, p := range reports {
 			if use := p.Value.Clusters[c.Config.Key.String()]; !p.ConnectedSince.IsZero() {
-				use.Shared = use.Shared || use.Recent == nil && use.Weights > 0 // an older peer does not name its tenant
-				c.State.sharing.tenants.Add(use.Tenants, now)
+				c.State.sharing.tenants.Add(use, now)
 			}
 		}
 		c.updateZones(&own, reports, now)

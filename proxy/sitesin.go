@@ -74,7 +74,7 @@ func (r *request) readArrival() fault {
 	}
 	a.cert.der, a.added = r.certFromSite(), strings.Fields(r.fromSite(siteAddedPrefix))
 	a.tlsInFront = slices.Contains(a.added, siteTLSInFront)
-	r.forwarding.IsHidden = r.forwarding.IsHidden || slices.Contains(a.added, siteClientHidden) // an earlier release does not say it
+	r.forwarding.IsHidden = r.forwarding.IsHidden || slices.Contains(a.added, siteClientHidden)
 	if slices.Contains(a.added, "x-real-ip") {
 		r.head.Drop("x-real-ip") // this site writes the same
 	}

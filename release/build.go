@@ -104,7 +104,7 @@ func (b *build) readVersion(program string) {
 	}
 	for tag := range strings.FieldsSeq(string(b.run("", "git", "tag", "--points-at", "HEAD", "--list", "v[0-9]*"))) {
 		if tag != "v"+b.version {
-			b.err = fmt.Errorf("the commit has the tag %s, but internal/compat/release.go has the number %s", tag, b.version)
+			b.err = fmt.Errorf("the commit has the tag %s, but app/admin/build.go has the number %s", tag, b.version)
 		}
 	}
 }

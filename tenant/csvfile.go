@@ -30,7 +30,6 @@ type CSVFile struct {
 	columns   *Columns
 	rows      []*csvRow
 	byName    map[string]*csvRow // without the removed ones
-	undated   map[string]ID      // see List.UndatedLosses
 	maxID     ID
 	gaps      Gaps   // of the text that was read, without Unended
 	isUnended bool   // that text has no line end at its end
@@ -66,7 +65,6 @@ func ParseCSVFile(content string, columns *Columns) (*CSVFile, error) {
 		}
 		f.maxID, f.yesOrNo = max(f.maxID, e.ID), cmp.Or(f.yesOrNo, f.sheet.Values[activeColumn])
 	}
-	f.findUndated(content)
 	f.gaps, f.isUnended = gapsOf(f.sheet.Reader), !strings.HasSuffix(content, "\n") && !strings.HasSuffix(content, "\r")
 	return f, f.sheet.Err()
 }
@@ -163,7 +161,6 @@ func (f *CSVFile) Put(e Entry, withHosts bool) {
 	row := f.current(e.Name)
 	exists := row != nil
 	if !exists {
-		f.dateRemoval(e.Name)
 		row = &csvRow{at: f.sheet.Add()}
 		f.rows = append(f.rows, row)
 		f.sheet.Set(row.at, nameColumn, e.Name)

@@ -50,8 +50,8 @@ func (a *DirectoryExchange) SetCache(c *Cache) {
 	}
 }
 
-// SetPlaces makes the records have the domain, the state and the settings, and ignores those from other columns. Earlier
-// releases cannot read such records, so they need an exchange of their own. Call it while there is no cache.
+// SetPlaces makes the records have the domain, the state and the settings, and ignores those from other columns.
+// Call it while there is no cache.
 func (a *DirectoryExchange) SetPlaces(c *Columns) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -167,7 +167,7 @@ func (a directoryRecord) encode() []byte {
 	w.Uint(flags)
 	w.Uint(uint64(a.ID))
 	w.Uint(uint64(a.freshFor.Milliseconds()))
-	if a.TextID != "" { // earlier releases ignore a record with such a name
+	if a.TextID != "" { // a name has no space
 		a.Name += " " + a.TextID
 	}
 	w.Text(a.Name)

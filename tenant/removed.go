@@ -1,11 +1,9 @@
 package tenant
 
 import (
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"jetway/internal/sheet"
 )
@@ -44,7 +42,7 @@ func (d *Removed) note(r *sheet.Reader, columns *Columns) {
 			if d.tenants[id] = strings.Clone(strings.ToLower(e.Name)); e.Hosts != "" {
 				d.rowHosts[id] = strings.Clone(e.Hosts)
 			} else {
-				delete(d.rowHosts, id) // release 0.3.0 can have removed an earlier row, without a deletion
+				delete(d.rowHosts, id) // an earlier row with this ID can lack its deletion
 			}
 		}
 	}
@@ -70,54 +68,22 @@ func (l *List) RemovedName(id ID) string { return l.removed.tenants[id] }
 // HasRemoved reports whether a command has removed the tenant with an ID from its file.
 func (l *List) HasRemoved(id ID) bool { return l != nil && l.removed.tenants[id] != "" }
 
-// RemovedFromFile returns the tenants with an ID that commands have removed from the tenants file in use, and that are not back.
-func (r *Resolver) RemovedFromFile() map[ID]string {
-	l, _ := r.directory.(*List)
-	if l == nil || len(l.removed.tenants) == 0 {
-		return nil
-	}
-	names := maps.Clone(l.removed.tenants)
-	maps.DeleteFunc(names, func(id ID, _ string) bool { return id < 0 })
-	r.EachID(func(_ []byte, id ID) { delete(names, id) })
-	return names
-}
-
 // RetiredName returns what an export writes for the name of a deleted tenant.
 func RetiredName(id ID) string { return "deleted-" + strconv.FormatInt(int64(id), 10) }
 
-// UndatedLosses returns the names that release 0.3.0 has removed from the file, and that are still free. It has noted no time,
-// so they get this one. It has deleted nothing either, so they count as renames: only the same ID gets back what the name had.
-func (l *List) UndatedLosses(at time.Time) (list []LostName) {
+// RemovedWithoutDeletion returns the names that are still free after their rows were removed, and whose deletion the file does
+// not note, by their IDs. l can be nil.
+func (l *List) RemovedWithoutDeletion() map[ID]string {
+	names := map[ID]string{}
 	if l == nil {
-		return nil
+		return names
 	}
 	for id, name := range l.removed.tenants {
 		if _, o := l.Lookup([]byte(name), 0); o == Unknown && l.removed.deleted[id].at == 0 && name != RetiredName(id) {
-			list = append(list, LostName{HashName(name), at.UnixMilli(), id, true})
+			names[id] = name
 		}
 	}
-	return list
-}
-
-// dateRemoval notes such a loss before a new tenant gets the name, which hides it from UndatedLosses.
-func (f *CSVFile) dateRemoval(name string) {
-	if id, is := f.undated[name]; is {
-		f.sheet.AddComment(LostNameMark + LostName{HashName(name), time.Now().UnixMilli(), id, true}.String())
-	}
-}
-
-// findUndated fills CSVFile.undated.
-func (f *CSVFile) findUndated(content string) {
-	f.undated = map[string]ID{}
-	for _, row := range f.rows {
-		if row.removed {
-			f.undated[row.Name] = KeyOf(row.Name, int64(row.ID))
-		}
-	}
-	for _, rest := range strings.Split(content, deletedMark)[1:] {
-		name, _, _ := strings.Cut(rest, "/")
-		delete(f.undated, name)
-	}
+	return names
 }
 
 // IsRemovedIn reports whether a command has removed a tenant of l from next. A new tenant can have its name there.

@@ -40,10 +40,9 @@ cases_with_filter() {
     JETWAY_REQUIRE_ALL=1 JETWAY_HAS_FILTER=1 JETWAY_BINARY=$binary/copying go test -count=1 -timeout 30m ./test/httpcases
 }
 
-# cutovers runs them with real parts, and then simulated. 0.2.0 (841825d) is the last release without pauses.
+# cutovers runs them with real parts, and then simulated.
 cutovers() {
-  git clone -q . "$binary/earlier" && git -C "$binary/earlier" checkout -q 841825d && go -C "$binary/earlier" build -o jetway . &&
-    JETWAY_EARLIER=$binary/earlier/jetway JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 60m -v -run 'Cutover|Pause|Resume' ./test/tenants &&
+  JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 60m -v -run 'Cutover|Pause|Resume' ./test/tenants &&
     JETWAY_REQUIRE_ALL=1 JETWAY_ROUNDS=5000 go test -count=1 -timeout 60m -v ./tenant/orders
 }
 

@@ -71,8 +71,8 @@ type PreparedConfig struct {
 	Changed        bool     `json:"changed"` // the file differs from the current one
 	CurrentEpoch   uint64   `json:"epoch"`   // of the version in use; a greater one is newer
 	Warnings       []string `json:"warnings"`
-	// Applied is the parameter after for config/decide; missing: this release does not have that.
-	Applied *int64 `json:"applied,omitempty"`
+	// Applied is the parameter after for config/decide.
+	Applied int64 `json:"applied"`
 	// Drops has the commands whose changes of the tenants file or the keys file would be lost.
 	Drops []string `json:"drops,omitempty"`
 	// Opens has the renames by which tenants would lose a guard or their place.
@@ -80,8 +80,6 @@ type PreparedConfig struct {
 	// OtherFiles has the begin of the SHA-256 of the files with pages, responses, users or the keys of an issuer,
 	// by name. No request replaces these.
 	OtherFiles map[string]string `json:"other_files,omitempty"`
-	// RouteDefaults is a hash of the defaults for the routes of Kubernetes, which are not in the version.
-	RouteDefaults string `json:"route_defaults,omitempty"`
 }
 
 // ApplyStepRequest identifies a prepared configuration.

@@ -3,14 +3,15 @@ package admin
 import (
 	"runtime"
 	"runtime/debug"
-
-	"jetway/internal/compat"
 )
+
+// Release is the number of this release. The program, the packages and the image have it from here.
+const Release = "0.5.0"
 
 // ThisBuild returns the number of this release, and the commit that the Go command has stored in the
 // program.
 func ThisBuild() Build {
-	b := Build{Version: string(compat.Current), Go: runtime.Version()}
+	b := Build{Version: Release, Go: runtime.Version()}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return b

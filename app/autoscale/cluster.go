@@ -2,7 +2,6 @@ package autoscale
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -22,7 +21,6 @@ type cluster struct {
 	unavailable      map[string]time.Time     // members that are down or ejected, and since when
 	lost             []string                 // those that have been unavailable for too long, see findLost
 	drained          int                      // members that drain, although the Scaler is not stopping them
-	wasDrained       map[string]bool          // members with a stop whose drain has been in effect here, so that its end is an operator's
 	withoutStop      map[string]time.Time     // since when each drained member has had no stop
 	loads            map[string]*reportedLoad // load by node; "" is this load balancer
 	requestSeconds   float64                  // sum of request durations in seconds, and
@@ -124,12 +122,10 @@ func (c *cluster) setMembers(members []MemberLoad, now time.Time, problem string
 	c.members = members
 	c.input.Ready, c.input.Stopping, c.drained, c.scaleDownBlocked = 0, 0, 0, problem
 	c.findLost(now)
-	maps.DeleteFunc(c.wasDrained, func(id string, _ bool) bool { return c.findStop(id) == nil })
 	for i := range members {
 		switch m := &members[i]; {
 		case m.State == balancer.StateDraining:
 			if c.findStop(m.ID) != nil {
-				c.wasDrained[m.ID] = true
 				c.input.Stopping++
 			} else if !m.Static {
 				c.drained++

@@ -1,11 +1,15 @@
 package autoscale
 
 import (
+	"bytes"
 	"testing"
 
 	"jetway/test/promised"
 )
 
 func TestPromisedState(t *testing.T) {
-	promised.Stored(t, "autoscale.json", parseSavedState, "held", "paused")
+	read := func(text []byte) (*SavedState, error) {
+		return parseSavedState(bytes.ReplaceAll(text, []byte(`"held":`), []byte(`"paused":`))) // as package migrate does
+	}
+	promised.Stored(t, "autoscale.json", read, "held", "paused")
 }

@@ -1,7 +1,6 @@
 package autoscale
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,7 +18,7 @@ import (
 type SavedState struct {
 	Version int    `json:"version"`
 	Serial  uint64 `json:"serial"`
-	// FollowsOrders says that the sizes are copies of SizeOrders. Before, this state was their home.
+	// FollowsOrders says that the sizes are copies of SizeOrders. Without it, package migrate makes orders of them.
 	FollowsOrders bool                     `json:"follows_orders,omitempty"`
 	Clusters      map[string]*SavedCluster `json:"clusters"` // by key
 }
@@ -36,7 +35,6 @@ type SavedCluster struct {
 	Alarm             bool            `json:"alarm,omitempty"`
 	ManualSize        *int            `json:"manual,omitempty"`     // number of members that an operator has set
 	SizeOrder         int64           `json:"size_order,omitempty"` // number of the order that has set or ended ManualSize
-	OldPaused         string          `json:"held,omitempty"`       // Paused in release 0.1.0; only read
 }
 
 // PendingStart is an order to start members that have not all joined yet.
@@ -63,8 +61,7 @@ type PendingStop struct {
 	Order         *driver.Order `json:"order,omitempty"`
 	OrderedAt     time.Time     `json:"ordered,omitzero"`
 	Confirmed     bool          `json:"accepted,omitempty"`
-	Lost          bool          `json:"lost,omitempty"`        // it was unavailable, so it is not used again
-	HasDrainOrder bool          `json:"drain_order,omitempty"` // its drain is in the store, so it outlives this process. Release 0.3.0 does not say this
+	Lost          bool          `json:"lost,omitempty"` // it was unavailable, so it is not used again
 	Tries         int           `json:"tries,omitempty"`
 	HasLeft       bool          `json:"left,omitempty"` // its member has, after the order
 
@@ -114,6 +111,7 @@ var (
 // stateStore stores the saved state in a file. Without a directory it does
 // nothing.
 type stateStore struct {
+	migrate  func([]byte) []byte // see Options
 	dir      string
 	maySave  func() bool // nil: always
 	damage   error       // why the file cannot be used; it stays until the next save
@@ -157,6 +155,9 @@ func (h *stateStore) load() (*SavedState, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the stored scaling orders: %w", err)
 	}
+	if h.migrate != nil {
+		b = h.migrate(b)
+	}
 	past, err := parseSavedState(b)
 	if errors.Is(err, errNewerState) {
 		return nil, fmt.Errorf("cannot use %q: %w; move the file away to start without it", path, err)
@@ -183,7 +184,6 @@ func parseSavedState(b []byte) (*SavedState, error) {
 		if c == nil {
 			return nil, fmt.Errorf("the scaling state of %q is empty", key)
 		}
-		c.Paused, c.OldPaused = cmp.Or(c.Paused, c.OldPaused), ""
 		for _, s := range c.Starts {
 			if s == nil {
 				return nil, fmt.Errorf("the scaling state of %q has an empty start", key)

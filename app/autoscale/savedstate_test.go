@@ -27,7 +27,7 @@ func FuzzHistory(f *testing.F) {
 			return
 		}
 		for _, h := range past.Clusters {
-			c := &cluster{saved: h, wasDrained: map[string]bool{}}
+			c := &cluster{saved: h}
 			c.setMembers([]MemberLoad{{ID: "a", State: "draining"}}, time.Now(), "")
 			c.assignJoined()
 			c.booting()

@@ -89,8 +89,7 @@ func (s *Scaler) drainMemberLocked(c *cluster, now time.Time, m *MemberLoad, why
 		s.recordDecisionOnceLocked(c, newResult(decisionKeep, "keep"), err.Error())
 		return false
 	}
-	c.saved.Stops = append(c.saved.Stops, &PendingStop{Member: m.ID, Host: m.Host, DrainingSince: now, Deadline: now.Add(c.settings.DrainTimeout), HasDrainOrder: true})
-	c.wasDrained[m.ID] = true
+	c.saved.Stops = append(c.saved.Stops, &PendingStop{Member: m.ID, Host: m.Host, DrainingSince: now, Deadline: now.Add(c.settings.DrainTimeout)})
 	c.input.Stopping++
 	c.lastLogged = ""
 	s.recordDecisionLocked(c, newResult(decisionDrain, "drain %s", m.ID), why, "", zerolog.InfoLevel)
@@ -186,12 +185,7 @@ func (c *cluster) canReturn(st *PendingStop) bool {
 // isUndrained reports whether an operator has ended the drain for a stop.
 func (c *cluster) isUndrained(st *PendingStop) bool {
 	m := c.findMember(st.Member)
-	return m != nil && m.State != balancer.StateDraining && c.hasDrained(st)
-}
-
-// hasDrained reports whether the drain for a stop has begun, so that it need not be repeated.
-func (c *cluster) hasDrained(st *PendingStop) bool {
-	return st.HasDrainOrder || c.wasDrained[st.Member]
+	return m != nil && m.State != balancer.StateDraining
 }
 
 func (s *Scaler) keepUndrainedLocked(c *cluster, now time.Time, st *PendingStop) {

@@ -8,5 +8,4 @@ import (
 
 func TestPromisedFiles(t *testing.T) {
 	promised.Stored(t, "certificates/the_account.json", promised.JSON[account])
-	promised.Stored(t, "certificates/*.test.json", promised.JSON[earlierRecord])
 }

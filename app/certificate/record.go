@@ -37,14 +37,13 @@ type progress struct {
 	Host      string     `json:"Host"`
 	OnDemand  bool       `json:"OnDemand,omitempty"`  // a tenant's host, for which a client or a check has asked
 	Tenant    string     `json:"Tenant,omitempty"`    // whose host it is
-	Who       tenant.Who `json:"Who,omitzero"`        // zero: release 0.3.0 has ordered it
+	Who       tenant.Who `json:"Who,omitzero"`        // zero: not known
 	Order     *order     `json:"Order,omitempty"`     // nil: none is in progress
 	Failures  int        `json:"Failures,omitempty"`  // orders that failed since the last success
 	LastError string     `json:"LastError,omitempty"` // why there is no newer certificate; also for a delay
 	RetryAt   time.Time  `json:"RetryAt,omitzero"`    // do not order before
 	RetryFrom string     `json:"RetryFrom,omitempty"` // the directory for which RetryAt counts; empty: all
 
-	// Release 0.3.0 lacks the rest.
 	Delegation  string   `json:"Delegation,omitempty"`  // the name in the operator's zone to which _acme-challenge leads
 	IsElsewhere bool     `json:"IsElsewhere,omitempty"` // the host itself does not lead here
 	IsRejected  bool     `json:"IsRejected,omitempty"`  // LastError is that the authority does not accept the name

@@ -1,19 +1,17 @@
 package certificate
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
-	"encoding/json"
 	"fmt"
 	"iter"
 	"math/big"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -190,18 +188,11 @@ func TestMemory(t *testing.T) {
 	if harness.Long() {
 		n = 10_000
 	}
-	dir, parent := t.TempDir(), make([]byte, 1100)
-	os.Mkdir(folderIn(dir), 0o700)
+	parent, saved := make([]byte, 1100), map[string]*Imported{}
 	for i := range n {
 		host := fmt.Sprintf("host%d.example.com", i)
 		leaf := issue(t, host, 90)
-		text, err := json.Marshal(earlierRecord{progress{Host: host}, &earlierIssued{Key: []byte(leaf.key), Chain: [][]byte{[]byte(leaf.der), parent}}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(folderIn(dir), host+".json"), text, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		saved[host] = &Imported{Key: []byte(leaf.key), Chain: [][]byte{[]byte(leaf.der)}}
 	}
 	heap := func() uint64 {
 		runtime.GC()
@@ -212,7 +203,12 @@ func TestMemory(t *testing.T) {
 	}
 	m := newManager(memoryDisk{}, nil, nil)
 	s, before, began := m.store, heap(), time.Now()
-	m.Earlier().Import(dir)
+	for host, c := range saved {
+		c := Imported{Key: bytes.Clone(c.Key), Chain: [][]byte{bytes.Clone(c.Chain[0]), bytes.Clone(parent)}}
+		if err := m.ImportHost([]byte(toJSON(progress{Host: host})), &c, began); err != nil {
+			t.Fatal(err)
+		}
+	}
 	took := time.Since(began)
 	for host := range s.hosts {
 		s.certificate(host)
@@ -223,6 +219,7 @@ func TestMemory(t *testing.T) {
 		t.Logf("%d certificates, %d bytes each, loaded in %v", n, each, took)
 	}
 	runtime.KeepAlive(s)
+	runtime.KeepAlive(saved)
 }
 
 // TestChangeOfPeerDuringUpdate: what arrives after a record was read is not replaced by the old certificate.
@@ -274,4 +271,38 @@ func TestRemovalMeetsRenewal(t *testing.T) {
 			t.Errorf("%s has its certificate: %t", host, !stays)
 		}
 	}
+}
+
+// TestImportKeepsLaterChanges: a load balancer that starts with old files does not undo what the others have done.
+func TestImportKeepsLaterChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const host, gone = "shop.example.com", "old.example.com"
+		w, a, b := newPair(t)
+		saved := map[string]*Imported{}
+		for _, h := range []string{host, gone} {
+			leaf := issue(t, h, 90)
+			saved[h] = &Imported{Key: []byte(leaf.key), Chain: [][]byte{[]byte(leaf.der)}}
+			recordsOf(a).update(h, func(r *record) { r.OnDemand, r.Issued = true, leaf })
+		}
+		written := time.Now()
+		time.Sleep(time.Second)
+		w.Crash(a)
+		recordsOf(b).update(host, func(r *record) { r.Order = &order{URL: "https://ca.test/1"} })
+		recordsOf(b).remove(gone)
+		w.Start(a)
+		for range 2 { // before and after it has met the other one
+			for h, c := range saved {
+				state := toJSON(progress{Host: h, OnDemand: true})
+				if err := (&Manager{store: recordsOf(a)}).ImportHost([]byte(state), c, written); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(5 * time.Second)
+			for _, h := range w.Hosts {
+				if s := recordsOf(h); s.get(host).Order == nil || len(s.onDemand()) != 1 || s.certificate(gone) != nil {
+					t.Errorf("%s has the hosts %v and the order %v", h.Name, s.onDemand(), s.get(host).Order)
+				}
+			}
+		}
+	})
 }

@@ -164,13 +164,6 @@ func (a *rollout) warnings(dir string) (list []string) {
 	if len(list) == said && slices.ContainsFunc(a.targets, func(t *rolloutTarget) bool { return t.NewVersion != first.NewVersion }) {
 		list = append(list, "the load balancers get different versions, because a variable or a file that apply does not copy differs; jetway peers then says where")
 	}
-	defaults := map[string]bool{}
-	for _, t := range a.targets {
-		defaults[t.RouteDefaults] = true
-	}
-	if delete(defaults, ""); len(list) == said && len(defaults) > 1 {
-		list = append(list, "the routes of Kubernetes get different services.defaults on the load balancers, because a variable or a file that apply does not copy differs")
-	}
 	return list
 }
 
@@ -358,7 +351,7 @@ func (a *rollout) run(ctx context.Context, dry bool) error {
 	}
 	var waiting []*rolloutTarget
 	for i, t := range a.targets {
-		step := admin.ApplyStepRequest{ID: t.ID, Epoch: epoch, OthersFollow: i < len(a.targets)-1 && t.Applied != nil} // an earlier release has no edits
+		step := admin.ApplyStepRequest{ID: t.ID, Epoch: epoch, OthersFollow: i < len(a.targets)-1}
 		if step.OthersFollow {
 			waiting = append(waiting, t)
 		}
@@ -378,7 +371,7 @@ func (a *rollout) run(ctx context.Context, dry bool) error {
 	return nil
 }
 
-// decide returns an error if the prepared files would undo what others have changed. An earlier release cannot tell.
+// decide returns an error if the prepared files would undo what others have changed.
 func (a *rollout) decide(ctx context.Context, dry bool) error {
 	var drops []string
 	after := int64(0)
@@ -386,10 +379,7 @@ func (a *rollout) decide(ctx context.Context, dry bool) error {
 		if len(t.Opens) > 0 && !a.force {
 			return fmt.Errorf("%s; nothing was changed\nChange the name in both files, or add --force if this is meant", printable(strings.Join(t.Opens, "; ")))
 		}
-		if t.Applied == nil {
-			return nil
-		}
-		after = max(after, *t.Applied)
+		after = max(after, t.Applied)
 		for _, command := range t.Drops {
 			drops = append(drops, fmt.Sprintf("  %s: %s", t.client.baseURL, printable(command)))
 		}

@@ -116,8 +116,8 @@ func TestApplyInterrupted(t *testing.T) {
 		}
 	}
 	f("b prepare", "a prepare", "b prepare", "a rollback")
-	f("a commit", "a prepare", "b prepare", "a commit", "b commit")
-	f("b commit", "a prepare", "b prepare", "a commit", "b commit")
+	f("a commit", "a prepare", "b prepare", "a decide", "a commit", "b commit", "a commit")
+	f("b commit", "a prepare", "b prepare", "a decide", "a commit", "b commit", "a commit")
 }
 
 func TestAdminOfPeer(t *testing.T) {

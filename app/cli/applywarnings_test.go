@@ -31,23 +31,9 @@ func TestApplyWarnsOfOtherFiles(t *testing.T) {
 		}
 	}
 	f("", "users", same, "v1")
-	f("", "users", "", "v1") // an earlier release
 	f("users of lb2 differs from "+dir, "users", "other", "v1")
 	f("page of lb2 differs from that of lb1", "page", "other", "v2")
 	f("the load balancers get different versions", "users", same, "v2")
-}
-
-// TestApplyWarnsOfRouteDefaults: they are not in the version. A load balancer of 0.3.0 does not name them.
-func TestApplyWarnsOfRouteDefaults(t *testing.T) {
-	for hashes, warns := range map[[3]string]bool{{"a", "a", "a"}: false, {"", "a", "a"}: false, {"a", "", "a"}: false, {"", "a", "b"}: true} {
-		var a rollout
-		for _, hash := range hashes {
-			a.targets = append(a.targets, &rolloutTarget{PreparedConfig: admin.PreparedConfig{NewVersion: "v1", RouteDefaults: hash}})
-		}
-		if got := a.warnings("."); (got != nil) != warns {
-			t.Errorf("%q: %q", hashes, got)
-		}
-	}
 }
 
 // TestHostOnSocket: the admin address of the file can be one that the running Jetway does not know yet.

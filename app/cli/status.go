@@ -97,9 +97,7 @@ func printOverview(w io.Writer, v *admin.Overview, now time.Time) error {
 	if len(v.HTTP3Listeners) > 0 {
 		fmt.Fprintf(w, "http3      %s\n", strings.Join(v.HTTP3Listeners, "  "))
 	}
-	if v.EventLoops != "" { // earlier releases do not say
-		fmt.Fprintf(w, "sockets    %s\n", printable(v.EventLoops))
-	}
+	fmt.Fprintf(w, "sockets    %s\n", printable(v.EventLoops))
 	fmt.Fprintf(w, "config     %s, version %s, %s %s\n", printable(v.ConfigFile), v.ConfigVersion, loaded, v.LastReload.Time.Local().Format(time.DateTime))
 	if v.LastReload.Error != "" {
 		fmt.Fprintf(w, "           %s\n", strings.ReplaceAll(strings.TrimSpace(v.LastReload.Error), "\n", "\n           "))

@@ -179,7 +179,6 @@ type importBody struct {
 	Tenants   []order.WholeTenant `json:"tenants,omitempty"`
 	Deleted   []int64             `json:"deleted_ids,omitempty"`
 	LostNames []string            `json:"lost_names,omitempty"`
-	Removed   []string            `json:"removed_names,omitempty"`
 	IsDry     bool                `json:"dry_run"`
 }
 
@@ -191,17 +190,13 @@ func importToStore(a *apiCall, args []string) error {
 		return err
 	}
 	removed, lost := list.RemovedIDs(), lostNamesOf(list)
-	var undated []string
-	for _, l := range list.UndatedLosses(time.Now()) {
-		undated = append(undated, l.String())
-	}
 	var sum order.Imported
 	for _, isDry := range []bool{true, false} {
 		sum = order.Imported{}
-		for done := 0; done == 0 || done < max(len(all), len(removed), len(lost), len(undated)); done += order.ImportBatch {
+		for done := 0; done == 0 || done < max(len(all), len(removed), len(lost)); done += order.ImportBatch {
 			a.progress.set(fmt.Sprintf("%s tenants: %d of %d", map[bool]string{true: "checking", false: "importing"}[isDry], min(done, len(all)), len(all)))
 			var v order.Imported
-			if err := a.importPart(&v, importBody{part(all, done), part(removed, done), part(lost, done), part(undated, done), isDry}); err != nil && (isDry || done == 0 && !errors.Is(err, errMaybeDone)) {
+			if err := a.importPart(&v, importBody{part(all, done), part(removed, done), part(lost, done), isDry}); err != nil && (isDry || done == 0 && !errors.Is(err, errMaybeDone)) {
 				if errors.Is(err, errMaybeDone) {
 					err = fmt.Errorf("%w, but it was only the check", err)
 				}
@@ -253,7 +248,7 @@ func (a *apiCall) importPart(into *order.Imported, body importBody) error {
 			return json.Unmarshal(text, into)
 		case status == http.StatusRequestEntityTooLarge && len(tenants) > 1:
 			var first order.Imported
-			err := a.importPart(&first, importBody{tenants[:len(tenants)/2], body.Deleted, body.LostNames, body.Removed, body.IsDry})
+			err := a.importPart(&first, importBody{tenants[:len(tenants)/2], body.Deleted, body.LostNames, body.IsDry})
 			if err == nil {
 				err = a.importPart(into, importBody{Tenants: tenants[len(tenants)/2:], IsDry: body.IsDry})
 			}

@@ -19,7 +19,6 @@ import (
 	"jetway/app/daemon"
 	"jetway/app/order"
 	"jetway/internal/command"
-	"jetway/internal/compat"
 	"jetway/internal/files"
 	"jetway/internal/text"
 	"jetway/tenant"
@@ -30,7 +29,7 @@ func (a api) tenantsCommand() *cobra.Command {
 	c := commandGroup("tenants", "Show, add, change, suspend and remove tenants",
 		a.tenantsTop(), a.tenantsShow(), a.tenantsAdvise(), a.tenantsTrace(),
 		orInStore(storeOnlyFlags(tenantsAdd()), addInStore), orInStore(storeOnlyFlags(tenantsSet()), setInStore),
-		orInStore(tenantsRemove(), removeInStore), tenantsList(), orInStore(tenantsImport(), importToStore),
+		orInStore(tenantsRemove(), removeInStore), tenantsList(), orFromDatabase(orInStore(tenantsImport(), importToStore)),
 		tenantsExport(), tenantsKey(), a.tenantsOrders())
 	c.Long = `Shows and changes tenants, and gives orders for them to all load balancers.
 
@@ -57,9 +56,6 @@ Exit codes: 0 success, 1 failure, 2 the command line is wrong.`
 // see the old or the new file, never a part of it. It calls changed before another one can change the file.
 func editTenantsFile(t *config.Tenants, edit func(*tenant.CSVFile) error, changed func()) error {
 	path, columns := t.Directory.TenantsFile, &t.Directory.Columns
-	if err := compat.MigrateTenants(path); err != nil {
-		return err
-	}
 	unlock, err := files.LockFoldersOf(0, path, t.KeysFileOrDefault())
 	if err != nil {
 		return err
@@ -242,7 +238,6 @@ func withTargets(c *cobra.Command, name, before string, lists []string) (string,
 			if !hasTarget {
 				return "", fmt.Errorf("%s is an IP address; expected a host name such as shop.acme.com", host)
 			}
-			// Release 0.3.0 serves it, so scripts can rely on that.
 			fmt.Fprintf(c.ErrOrStderr(), "%s is an IP address, so it gets no certificate, and all requests for that address belong to this tenant (warning)\n", host)
 		}
 		if hasTarget || !tenant.ValidName(strings.ToLower(host)) {

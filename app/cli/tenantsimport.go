@@ -26,6 +26,9 @@ Jetway then refuses the file if they have keys, and after a restart these keys.
 Plans follow the rules of "add" and "set", except for the tenants that --store
 copies from the directory in use. An import removes no allow_from of a tenant.
 
+A FILE that ends in .db is the embedded directory of the first release. A new
+tenants file takes its removed IDs too.
+
 To change from YAML to a table, import the whole file into an empty one. Only then
 new names keep their API keys, so check that their IDs are the same. Jetway can
 miss another ID: it compares with the last file that it has loaded in each format
@@ -72,12 +75,18 @@ balancer, once that runs again; elsewhere it can make each tenant twice.`,
 		if err != nil {
 			return "", err
 		}
-		if err := more.CheckLastRow(args[0]); err != nil { // earlier releases take it
+		if err := more.CheckLastRow(args[0]); err != nil {
 			fmt.Fprintf(c.ErrOrStderr(), "%s (warning)\n", err)
 		}
 		issuerIDs, err := readIssuerIDs(args[0], t.Directory.IssuerIDColumn, &t.Directory.Columns)
 		if err != nil {
 			return "", err
+		}
+		var kept int
+		if f.IsNew() {
+			if kept, err = keepRemovedIDs(f, more.List); err != nil {
+				return "", err
+			}
 		}
 		domains, rules := map[string]bool{}, newEntryRules(c, t)
 		for _, e := range more.Entries {
@@ -108,6 +117,10 @@ balancer, once that runs again; elsewhere it can make each tenant twice.`,
 					"%s keeps its allow_from; \"jetway tenants set %[1]s --set allow_from=\" removes it\n", e.Name)
 				e.Settings = kept
 			}
+			if old.Name == "" && isOfDatabase(c) {
+				f.Put(e, false)
+				continue
+			}
 			if err := rules.apply(old, &e); err != nil {
 				return "", fmt.Errorf("%s: %w", args[0], err)
 			}
@@ -118,7 +131,7 @@ balancer, once that runs again; elsewhere it can make each tenant twice.`,
 		if issuerIDs != nil {
 			f.SetIssuerIDs(t.Directory.IssuerIDColumn, issuerIDs)
 		}
-		if len(more.List.RemovedIDs())+len(more.List.LostNames()) > 0 {
+		if len(more.List.RemovedIDs())+len(more.List.LostNames()) > kept {
 			fmt.Fprintf(c.ErrOrStderr(), "%s: its comments about deleted IDs and former names are not imported; to keep these from new tenants, use that file as the directory (warning)\n", args[0])
 		}
 		return fmt.Sprintf("%d tenants imported\n", len(more.Entries)), nil

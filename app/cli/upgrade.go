@@ -31,9 +31,8 @@ changes, and the command shows the reason. A large change of the configuration t
 waits for "jetway reload" takes effect, so look at "jetway status" first. A tenants
 file that waits makes the command fail. So does a stop meanwhile, with an error
 about the socket, and a relative -c whose working folder is gone ("getwd").
-Orders and tokens of a tenant that 0.3.0 has removed stay listed until
-"jetway tenants remove NAME --id ID". If the program is a script, a failed upgrade
-does not end its children. End them yourself, because they keep the ports.
+If the program is a script, a failed upgrade does not end its children. End them
+yourself, because they keep the ports.
 
 With --if-needed, Jetway only reloads its configuration if that is enough. So no
 WebSocket ends. Like "jetway reload", this applies all that waits.`,

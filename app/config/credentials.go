@@ -101,7 +101,7 @@ func (p printer) texts(name string, texts []string) *yaml.Node {
 	for _, text := range texts {
 		list.Content = append(list.Content, p.text(name, text))
 	}
-	if len(texts) == 1 { // peers of earlier releases compare this form
+	if len(texts) == 1 { // as people write it
 		return list.Content[0]
 	}
 	return list

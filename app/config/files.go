@@ -18,7 +18,6 @@ import (
 	"jetway/balancer/session"
 	"jetway/discovery/announce"
 	"jetway/discovery/gossip"
-	"jetway/internal/compat"
 	"jetway/internal/files"
 	"jetway/internal/htpasswd"
 	"jetway/internal/pemfile"
@@ -229,9 +228,6 @@ func CheckRegular(path string) error {
 }
 
 func checkTenantsFile(path string) error {
-	if compat.IsUnmigrated(path) {
-		return nil
-	}
 	if isMissing(path) {
 		return errors.New("does not exist; create it, for example with \"jetway tenants add acme.com\"")
 	}

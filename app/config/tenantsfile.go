@@ -11,7 +11,6 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"jetway/internal/compat"
 	"jetway/internal/problem"
 	"jetway/internal/sheet"
 	"jetway/internal/text"
@@ -163,9 +162,6 @@ func readTenantsFile(path string) (string, error) {
 		limit = TenantsFileSizeMax
 	}
 	saved, err := text.ReadSaved(path, limit)
-	if err != nil && compat.IsUnmigrated(path) {
-		saved, err = compat.MigratedTenants(path)
-	}
 	if err != nil {
 		return "", fmt.Errorf("cannot read tenants file: %w", err)
 	}

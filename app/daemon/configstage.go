@@ -16,7 +16,6 @@ import (
 	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/app/order"
-	"jetway/app/standby"
 	"jetway/balancer"
 	"jetway/tenant"
 )
@@ -93,9 +92,7 @@ func hashConfig(c *config.Config, now time.Time) *configHash {
 		}
 		sum := sha256.Sum256([]byte(part.Text))
 		h.parts[part.Name] = fmt.Sprintf("%x", sum[:8])
-		if part.Name != standby.RoutesPart {
-			fmt.Fprintf(all, "%q %x\n", part.Name, sum)
-		}
+		fmt.Fprintf(all, "%q %x\n", part.Name, sum)
 	}
 	all.Sum(h.sum[:0])
 	return h
@@ -155,8 +152,8 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 	st.notInUse = notInUse
 	hash := hashConfig(next, time.Now())
 	p := admin.PreparedConfig{ID: st.id, CurrentVersion: configVersion(old), NewVersion: hash.version(), Changed: st.hasChanges(),
-		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters(), RouteDefaults: hash.parts[standby.RoutesPart]}
-	p.Applied, p.Opens = new(r.applied()), r.tenants.halfRenames(c)
+		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters()}
+	p.Applied, p.Opens = r.applied(), r.tenants.halfRenames(c)
 	if p.Drops, err = st.noteEdits(old, next, r.tenants.current(), o, drafts); err != nil {
 		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
 	}

@@ -209,7 +209,7 @@ func TestConfigEpoch(t *testing.T) {
 	}
 }
 
-// TestHashOfRouteDefaults: peers compare them, but the version stays that of 0.3.0.
+// TestHashOfRouteDefaults: they are a part of the version.
 func TestHashOfRouteDefaults(t *testing.T) {
 	hash := func(address, defaults string) *configHash {
 		c, err := config.Parse("f", []byte(`{ingress: {}, loadbalancer: {listeners: [{address: "`+address+`"}]}, services: {defaults: {listeners: ["`+address+`"], `+defaults+`}}}`), nil)
@@ -219,7 +219,7 @@ func TestHashOfRouteDefaults(t *testing.T) {
 		return hashConfig(c, time.Now())
 	}
 	a, b, open := hash("10.0.0.1:80", "allow_from: [10.0.0.0/8]"), hash("10.0.0.2:80", "allow_from: [10.0.0.0/8]"), hash("10.0.0.1:80", "")
-	if !maps.Equal(a.parts, b.parts) || maps.Equal(a.parts, open.parts) || a.version() != open.version() {
+	if !maps.Equal(a.parts, b.parts) || maps.Equal(a.parts, open.parts) || a.version() == open.version() {
 		t.Errorf("%v\n%v\n%v", a, b, open)
 	}
 }

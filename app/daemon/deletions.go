@@ -282,7 +282,6 @@ func (k *orderKeeper) takeDeletionsLocked(l *tenant.List) {
 	k.endKeysMadeHere()
 	k.EndDeleted()
 	k.book.NoteLostNames(l.LostNames()...)
-	k.book.NoteUndated(l.UndatedLosses(time.Now()))
 }
 
 // removeCertificatesLocked removes those of the hosts that a file has for deleted tenants. One change of the file can have both

@@ -20,7 +20,7 @@ import (
 // the former folder by itself, because that can belong to a second load balancer on this machine.
 
 // checkNewName returns an error if cfg renames the load balancer that has last used its file, and leaves stored tenants behind.
-// Other state stops no start, because with 0.3.0 a container can write a new name into its file each time.
+// Other state stops no start, because a container can write a new name into its file each time.
 // last is the configuration with the former name; nil: there is none.
 func checkNewName(cfg *config.Config) (last *config.Config, err error) {
 	dir := lastStateDir(cfg.FormerStateDirs(), cfg.File)

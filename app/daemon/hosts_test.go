@@ -17,10 +17,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"jetway/app/certificate"
 	"jetway/app/config"
 	"jetway/app/hosts"
 	"jetway/app/order"
-	"jetway/internal/replica"
 	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/orders"
@@ -200,8 +200,8 @@ func giveCertificate(t *testing.T, lb *loadBalancer, host string, who tenant.Who
 	t.Helper()
 	leaf, _, keyPEM := harness.Certificate(t, host)
 	key, _ := pem.Decode([]byte(keyPEM))
-	text, _ := json.Marshal(map[string]any{"Host": host, "OnDemand": true, "Tenant": "acme", "Who": who, "Issued": map[string]any{"Key": key.Bytes, "Chain": [][]byte{leaf.Raw}}})
-	if _, err := lb.certificates.Earlier().Take(host, replica.Value{Text: string(text), Stamp: replica.StampOf(time.Now())}); err != nil {
+	text, _ := json.Marshal(map[string]any{"Host": host, "OnDemand": true, "Tenant": "acme", "Who": who})
+	if err := lb.certificates.ImportHost(text, &certificate.Imported{Key: key.Bytes, Chain: [][]byte{leaf.Raw}}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -201,6 +201,7 @@ func (lb *loadBalancer) components() []component {
 		{name: "database", stage: stageGossip, run: lb.database.run, metrics: lb.database.metrics(), warnings: lb.database.warnings, prepare: lb.database.prepareChange},
 		{name: "routes", prepare: lb.prepareRoutes},
 		{name: "store", stage: stageBackground, run: lb.orders.runStore, warnings: lb.orders.warnings, prepare: lb.orders.prepareChange},
+		{name: "migration", stage: stageBackground, run: lb.exclusively(lb.orders.finishMigration)},
 		{name: "pods", stage: stageBackground, run: lb.pods.Run, warnings: lb.pods.warnings},
 		{name: "filters", stage: stageBackground, run: lb.filters.Run, metrics: lb.filters, warnings: coded(problem.Issuer, lb.filters.Issuers.Warnings)},
 		{name: "members", stage: stageGossip, run: lb.members.Run, metrics: lb.members.Metrics(config.SourceKinds()),

@@ -3,7 +3,6 @@ package daemon
 import (
 	"cmp"
 	"context"
-	"maps"
 	"net/http"
 	"os"
 	"slices"
@@ -34,9 +33,7 @@ const (
 
 // podKeeper asks for the pods of silent load balancers.
 type podKeeper struct {
-	lb *loadBalancer
-	// seen has the pods of peers by name, for entries that name none, as those of release 0.3.0.
-	seen      map[string]kubernetes.Pod
+	lb        *loadBalancer
 	connector *kubernetes.Connector
 	access    *kubernetes.Access // of connector
 	problem   atomic.Pointer[string]
@@ -62,7 +59,6 @@ func timeToLeave(pod kubernetes.Pod, stopBegan *time.Time, drain time.Duration) 
 
 // Run asks until ctx ends.
 func (p *podKeeper) Run(ctx context.Context) error {
-	p.seen = map[string]kubernetes.Pod{}
 	for loop.Pause(ctx, askForPodsEvery) {
 		var problem *string
 		if source := p.lb.reloader.current.Load().Sources.Kubernetes; source != nil {
@@ -79,17 +75,7 @@ func (p *podKeeper) silent() (list []store.Balancer) {
 	if len(peers) == 0 {
 		return nil
 	}
-	all := p.lb.orders.Store.Standings()
-	maps.DeleteFunc(p.seen, func(name string, _ kubernetes.Pod) bool {
-		return !slices.ContainsFunc(all, func(b store.Standing) bool { return b.Name == name })
-	})
-	for _, pod := range peers {
-		p.seen[pod.Name()] = pod
-	}
-	for _, b := range all {
-		if b.Site == p.lb.orders.site() {
-			b.Pod = cmp.Or(b.Pod, string(p.seen[b.Name]))
-		}
+	for _, b := range p.lb.orders.Store.Standings() {
 		if b.IsListed && !b.IsConnected && b.Pod != "" && kubernetes.Pod(b.Pod).Cluster() == peers[0].Cluster() {
 			list = append(list, b.Balancer)
 		}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,7 +15,6 @@ import (
 	"jetway/app/config"
 	"jetway/app/migrate"
 	"jetway/app/order"
-	"jetway/internal/compat"
 	"jetway/internal/metrics"
 	"jetway/proxy/filter"
 	"jetway/test/promised"
@@ -46,6 +44,9 @@ func TestPromisedMetrics(t *testing.T) {
 	var names, reasons []string
 	for _, c := range lb.admin.Metrics() {
 		for _, d := range c.Describe() {
+			if !strings.HasPrefix(d.Name, "jetway_") { // the manual does not name those of Go and of the process
+				continue
+			}
 			names = append(names, d.Name)
 			for _, label := range d.Labels {
 				names = append(names, d.Name+"{"+label+"}")
@@ -58,11 +59,6 @@ func TestPromisedMetrics(t *testing.T) {
 	}
 	promised.Names(t, "metric", names)
 	promised.Names(t, "reason", append(reasons, filter.LoginReasons()...))
-}
-
-func TestPromisedFiles(t *testing.T) {
-	promised.Names(t, "issuer-keys.json", promised.Fields("", reflect.TypeFor[savedIssuers]()))
-	promised.Names(t, "left-keys.json", promised.Fields("", reflect.TypeFor[savedLeftKeys]()))
 }
 
 // TestPromisedSamples: a load balancer that starts a moment after a release has stopped knows all
@@ -85,10 +81,13 @@ func testSample(t *testing.T, s promised.Sample) {
 			t.Errorf("%s: got %v, want %v", what, got, want)
 		}
 	}
-	steps := strings.NewReplacer("embedded: {}", "file: state/tenants.db.migrated.csv", "calm:", "scale_down_delay:")
+	steps := strings.NewReplacer("embedded: {}", "file: tenants.csv", "calm:", "scale_down_delay:")
 	writeOldFile(t, s.Dir, "loadbalancer.conf", steps.Replace(s.Read(t, "loadbalancer.conf")))
+	if text, err := migrate.TenantsOfDB(filepath.Join(s.Dir, "state/tenants.db")); err == nil {
+		writeOldFile(t, s.Dir, "tenants.csv", text)
+	}
 	cfg, lb := loadOffline(t, s.Dir)
-	want("newer files", compat.CheckStored(cfg.StateDir), nil)
+	want("newer files", migrate.CheckStored(cfg.StateDir), nil)
 	want("node", nodeName("lb1", cfg.StateDir, ""), "lb1-"+s.Read(t, "state/node"))
 	lb.orders.restore(cfg.StateDir)
 	defer lb.orders.folder.Close()
@@ -114,8 +113,8 @@ func testSample(t *testing.T, s promised.Sample) {
 	want("moves", len(lb.router.Moves()), 1)
 	if s.Release != "0.2.0" {
 		testOrdersOfSample(t, lb)
-		want("saving", lb.orders.Store.Save(), nil)
-		want("mark", migrate.IsRaised(cfg.StateDir), true)
+		lb.orders.oldFiles.Finish(t.Context())
+		want("note", migrate.HasStore(cfg.StateDir), true)
 		_, again := loadOffline(t, s.Dir)
 		again.orders.restore(cfg.StateDir)
 		testOrdersOfSample(t, again)
@@ -134,15 +133,9 @@ func testSample(t *testing.T, s promised.Sample) {
 func testOrdersOfSample(t *testing.T, lb *loadBalancer) {
 	t.Helper()
 	var got []string
-	for _, op := range lb.orders.Ops() {
-		if op.Path != "/api/v1/orders/all" {
-			continue
-		}
-		v, _ := op.Run(&order.Call{Env: &lb.orders.Env, Param: func(order.Param) string { return "" }})
-		for _, item := range v.(*order.ItemList).Orders {
-			text, _, _ := strings.Cut(item.Text, ",")
-			got = append(got, item.Subject+": "+text)
-		}
+	for _, item := range allOrders(lb.orders) {
+		text, _, _ := strings.Cut(item.Text, ",")
+		got = append(got, item.Subject+": "+text)
 	}
 	const want = `signed: closed
 next: from next to next2 at 10%
@@ -158,4 +151,12 @@ abababababab: revoked for good`
 	if got := strings.Join(got, "\n"); !slices.Equal(slices.Sorted(strings.Lines(got+"\n")), slices.Sorted(strings.Lines(want+"\n"))) || lb.orders.Store.Problems() != nil {
 		t.Errorf("the orders are:\n%s\n%q", got, lb.orders.Store.Problems())
 	}
+}
+
+// allOrders returns what "jetway orders" shows.
+func allOrders(k *orderKeeper) []order.Item {
+	ops := k.Ops()
+	op := ops[slices.IndexFunc(ops, func(op *order.Op) bool { return op.Path == "/api/v1/orders/all" })]
+	v, _ := op.Run(&order.Call{Env: &k.Env, Param: func(order.Param) string { return "" }})
+	return v.(*order.ItemList).Orders
 }

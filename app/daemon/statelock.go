@@ -128,8 +128,7 @@ func isStopping(dir, file string) bool {
 	if dir == "" || err != nil {
 		return false
 	}
-	isToldToStop := isRecorded(dir, file, true) // 0.3.0 writes only the record
-	return (info.Size() > 0 || isToldToStop || hasReplacedProcess(dir)) && isLocked(dir)
+	return (info.Size() > 0 || hasReplacedProcess(dir)) && isLocked(dir)
 }
 
 // isLocked reports whether a process uses a folder for state. It holds the lock for a moment, in which no other can get it.

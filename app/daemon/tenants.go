@@ -53,7 +53,7 @@ type tenantComponent struct {
 
 	exchange     tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
 	withPlaces   tenant.DirectoryExchange // in its place, if the directory has domains or states
-	withSettings tenant.DirectoryExchange // in place of both, if it has settings, which peers of release 0.3.0 would lose
+	withSettings tenant.DirectoryExchange // in place of both, if it has settings
 
 	mu    sync.Mutex // guards all below
 	inUse *tenantDirectory

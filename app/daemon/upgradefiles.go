@@ -50,8 +50,8 @@ func (r *reloader) checkFilesForUpgrade() error {
 	})
 }
 
-// catchUpBeforeTakeover loads the files that have changed since this process read them. They may have been unfinished, and 0.3.0
-// confirms reloads even while it is upgraded. After the takeover, a change that is held back would be undone.
+// catchUpBeforeTakeover loads the files that have changed since this process read them. They may have been unfinished.
+// After the takeover, a change that is held back would be undone.
 func (r *reloader) catchUpBeforeTakeover() error {
 	if cfg := r.current.Load(); config.CheckRegular(cfg.File) == nil && cfg.HasFileChanged() {
 		return errors.New("the configuration has changed while the new process started; try again")

@@ -41,7 +41,7 @@ type trouble struct {
 // event returns the Event of a tenant. A deleted one with its name or ID can have had the same trouble in this hour.
 func (t trouble) event(eventType, name string, who tenant.Who) webhook.Event {
 	fact := fmt.Sprint(t.Domain, " ", t.Cause)
-	if who.Since != 0 { // otherwise peers of earlier releases find the same text
+	if who.Since != 0 { // a later tenant with the ID of a deleted one
 		fact += fmt.Sprint(" ", who.Since)
 	}
 	return webhook.Event{Type: eventType, Fact: fact, Tenant: name, TenantID: who.ID, Data: webhook.Fields(t)}

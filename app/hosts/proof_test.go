@@ -15,7 +15,6 @@ import (
 
 	"jetway/app/certificate"
 	"jetway/app/webhook"
-	"jetway/internal/replica"
 	"jetway/internal/store"
 	"jetway/tenant"
 )
@@ -130,9 +129,9 @@ func TestProofWithTwoCaches(t *testing.T) {
 func (p *peer) giveCertificate(t *testing.T) {
 	issued, _ := certificate.SelfSigned(&x509.Certificate{DNSNames: []string{testHost}})
 	key, _ := x509.MarshalPKCS8PrivateKey(issued.PrivateKey)
-	text := fmt.Sprintf(`{"Host": %q, "OnDemand": true, "Tenant": "acme", "Who": %s, "Issued": {"Key": %s, "Chain": %s}}`,
-		testHost, webhook.Fields(tenant.Who{ID: tenant.KeyOf("acme", 0)}), webhook.Fields(key), webhook.Fields(issued.Certificate))
-	if _, err := p.Certificates.Earlier().Take("", replica.Value{Text: text, Stamp: replica.StampOf(time.Now())}); err != nil {
+	state := fmt.Appendf(nil, `{"Host": %q, "OnDemand": true, "Tenant": "acme", "Who": %s}`,
+		testHost, webhook.Fields(tenant.Who{ID: tenant.KeyOf("acme", 0)}))
+	if err := p.Certificates.ImportHost(state, &certificate.Imported{Key: key, Chain: issued.Certificate}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -11,12 +11,14 @@ import (
 	"jetway/tenant/orders"
 )
 
+// endsKeptFor is how long release 0.3.0 keeps a record without effect.
+const endsKeptFor = 30 * 24 * time.Hour
+
 // exported is the content of exportedFile. It names the records that the old files have had. What these say of one now is
-// newer than the store. For any other record they can be older: they may be from a backup, or a process has saved it and then
-// could not raise the mark.
+// newer than the store. For any other record they can be older: they may be from a backup, or from before the migration.
 type exported struct {
 	Records map[string]bool `json:"records"` // by versionOf
-	// Tenants has the orders that were in effect at an export, and At its time.
+	// Tenants has the orders that were in effect when release 0.4.0 wrote the old files, and At its time.
 	Tenants []*orders.Record `json:"tenants,omitempty"`
 	At      time.Time        `json:"at,omitzero"`
 }
@@ -24,7 +26,7 @@ type exported struct {
 // forgottenEnds returns the ends of those orders for tenants that the file no longer has. The earlier release drops
 // a record some time after its last effect. Until then, a file that lacks one is from a backup, or replaces a damaged one.
 func (x *exported) forgottenEnds(file []*orders.Record) (ends []*orders.Record) {
-	if time.Since(x.At) < orders.EarlierKeepsFor {
+	if time.Since(x.At) < endsKeptFor {
 		return nil
 	}
 	now := map[string]*orders.Record{}

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"jetway/app/autoscale"
@@ -19,19 +18,9 @@ import (
 // times, and the earlier release forgets their ends.
 const overridesAgeMax = time.Hour
 
-// Import takes the old files into a store that is loaded, unless they count no more. isNew says that the store had no records.
-func (f *Folder) Import(isNew, hasPeers bool) {
-	if f.Dir == "" {
-		return
-	}
-	f.isRaised = IsRaised(f.Dir)
-	if f.withKeys = f.Certificates.Import(f.Dir); f.isRaised { // each has its own time, so these always count
-		return
-	}
+// importOrders takes all old files but those of certificates.
+func (f *Folder) importOrders(hasPeers bool) {
 	e := f.Orders
-	if _, err := os.Stat(filepath.Join(f.Dir, "last-start")); err == nil && isNew {
-		e.Store.Accept()
-	}
 	x, _, _ := f.read(exportedFile, fromJSON[exported])
 	had := len(x.Records)
 	f.importTenants(&x)
@@ -69,24 +58,9 @@ func (f *Folder) Import(isNew, hasPeers bool) {
 			}
 		}
 	}
-	if len(x.Records) > had { // until the mark is raised, the earlier release can start again and end them
+	if len(x.Records) > had { // the earlier release can start again, and end them
 		x.write(f.Dir) // the store reports a disk that fails
 	}
-}
-
-// ImportLast takes the certificates that the process before an upgrade has written while it ended.
-func (f *Folder) ImportLast() {
-	if f.Dir == "" {
-		return
-	}
-	taken := f.Certificates.Import(f.Dir)
-	if len(taken) == 0 || f.Orders.Store.Save() != nil { // the store reports an error
-		return
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.withKeys = taken
-	f.removeCertificatesLocked()
 }
 
 func (f *Folder) importOverrides(x *exported, hasPeers bool) {
@@ -124,31 +98,20 @@ func (f *Folder) importTenants(x *exported) {
 		found := t.Tenants().Peek(name)
 		return found.Identity()
 	}, v.Tenants...)
-	for node, b := range v.Balancers {
-		seen := time.Now() // it was connected until the process ended
-		if b.LostAt != 0 {
-			seen = time.UnixMilli(b.LostAt)
-		}
-		if _, isKnown := e.Store.Balancer(node); !isKnown {
-			e.Store.Import(store.Balancer{Node: node, Name: b.Name, Site: f.Site}, seen)
-		}
-	}
-	seen, err := f.Usage.ImportPeers(f.Dir)
-	if err != nil {
-		e.Log.Warn().Err(err).Msg("cannot read what tenants have used on a peer; quotas lack this until the peer is connected")
-	}
-	for node, at := range seen { // only bills have needed these
-		if _, isKnown := e.Store.Balancer(node); !isKnown {
-			e.Store.Import(store.Balancer{Node: node, Name: node[:max(strings.LastIndexByte(node, '-'), 0)], Site: f.Site, End: store.Lost}, at)
-		}
-	}
+	f.importPeers(v.Balancers)
+}
+
+// saysSame reports whether two records of a table are equal in all that the old files have.
+func saysSame(t *store.Table, a, b store.Record) bool {
+	isSameWeight := t.Name == order.Weights && order.WeightOf(a) == order.WeightOf(b)
+	return a.IsOn() == b.IsOn() && (a.Value == b.Value || t.Name == order.Drains || isSameWeight)
 }
 
 // put stores a record of an old file, unless the store has the same. Its number is the time of its order, which can be zero.
 // If the store has another one, that counts like any later order, unless the file is newer.
 func put(x *exported, t *store.Table, r store.Record, ordered, written time.Time) {
 	old := t.Get(r.Key)
-	if old.Key != "" && order.SaysSame(t, old, r) || old.Key == "" && r.Ended && r.Value == "" {
+	if old.Key != "" && saysSame(t, old, r) || old.Key == "" && r.Ended && r.Value == "" {
 		return
 	}
 	isNewer := x.has(t, old)

@@ -1,10 +1,8 @@
 package migrate
 
 import (
-	"reflect"
 	"testing"
 
-	"jetway/tenant/orders"
 	"jetway/test/promised"
 )
 
@@ -24,11 +22,6 @@ func TestStoredMoves(t *testing.T) {
 
 func TestPromisedFiles(t *testing.T) {
 	promised.Stored(t, "moves.json", decodeMoves)
-	promised.Names(t, "maintenance.json", promised.Fields("", reflect.TypeFor[savedMaintenance]()))
-	promised.Names(t, "revoked-keys.json", promised.Fields("", reflect.TypeFor[savedRevoked]()))
-	promised.Names(t, "orders.json", promised.Fields("tenants.", reflect.TypeFor[orders.Record]()))
-	promised.Names(t, "overrides.json", promised.Fields("", reflect.TypeFor[savedOverrides]()))
-	promised.Names(t, "releases.json", promised.Fields("", reflect.TypeFor[savedReleases]()))
 	if _, err := decodeReleases([]byte(`{"version":1,"releases":[{"service":"shop","state":"finished"}]}`)); err == nil {
 		t.Error("a release without stages is taken")
 	}

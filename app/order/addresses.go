@@ -11,7 +11,7 @@ import (
 )
 
 // The value of an order for a member's host name ends with "@" and the one address that the name has had last. See
-// balancer.AddressID. One from 0.3.0 gets it as soon as the name has only one. An order for an address ends like that
+// balancer.AddressID. An imported one gets it as soon as the name has only one. An order for an address ends like that
 // if it was given for the name.
 
 // MemberValue returns both parts of the value of a record of Drains or Weights.
@@ -25,11 +25,6 @@ func WeightOf(r store.Record) int {
 	value, _ := MemberValue(r)
 	weight, _ := strconv.Atoi(value)
 	return weight
-}
-
-// SaysSame reports whether two records of a table are equal to 0.3.0.
-func SaysSame(t *store.Table, a, b store.Record) bool {
-	return a.IsOn() == b.IsOn() && (a.Value == b.Value || t.Name == Drains || t.Name == Weights && WeightOf(a) == WeightOf(b))
 }
 
 // recordsFor returns the records of an order for a member. r lacks the key.

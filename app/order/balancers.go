@@ -19,9 +19,8 @@ type Listed struct {
 	Address   string     `json:"address,omitempty"`
 	Self      bool       `json:"self"`
 	Connected bool       `json:"connected"`       // never this one
-	Why       string     `json:"why"`             // configured, joined, announced (by gossip) or earlier (it has a release without a store)
+	Why       string     `json:"why"`             // configured, joined, or announced (by gossip)
 	Since     *time.Time `json:"since,omitempty"` // when it has joined
-	Until     *time.Time `json:"until,omitempty"` // when the entry of an earlier release runs out
 }
 
 // Listed returns all load balancers that orders must reach, with this one.
@@ -32,8 +31,6 @@ func (e *Env) Listed() []Listed {
 		switch {
 		case b.IsConfigured:
 			v.Why = "configured"
-		case b.Until != 0:
-			v.Why, v.Until = "earlier", new(timeOf(b.Until))
 		case b.IsListed:
 			v.Why = "joined"
 		}

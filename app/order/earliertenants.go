@@ -82,7 +82,7 @@ func (e *Env) lookUpOtherNames(ctx context.Context, name string, ids []tenant.ID
 	var names []string
 	for _, a := range e.Store.Ask(ctx, store.Question{Topic: topicNames, Body: []byte(encode(ids))}).Answers {
 		var theirs []string
-		json.Unmarshal(a.Body, &theirs) // an earlier release says nothing
+		json.Unmarshal(a.Body, &theirs) // nothing means none
 		names = append(names, theirs...)
 	}
 	return e.Directory.LookUpOtherNames(ctx, name, ids, names...)

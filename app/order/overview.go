@@ -17,7 +17,7 @@ type Item struct {
 	Kind    string    `json:"kind"`
 	Subject string    `json:"subject"`
 	Text    string    `json:"text"`
-	Since   time.Time `json:"since,omitzero"`   // missing: an earlier release has not noted it
+	Since   time.Time `json:"since,omitzero"`   // missing: it is not known
 	By      string    `json:"by,omitempty"`     // the operator and the load balancer; missing: likewise
 	End     string    `json:"end,omitempty"`    // the command that ends it; missing: nothing does
 	Tenant  string    `json:"tenant,omitempty"` // missing: it is for no single one

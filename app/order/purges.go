@@ -70,9 +70,6 @@ func purgeCache(c *Call, in *struct {
 	All    bool   `query:"all" doc:"all responses, in place of the others"`
 }) (*PurgeResult, error) {
 	p := cache.Purge{Tenant: strings.ToLower(in.Tenant), Host: strings.TrimSuffix(strings.ToLower(value.ASCIIHost(in.Host)), "."), Prefix: in.Prefix}
-	if p != (cache.Purge{}) && c.Param(Param{Name: "all"}) != "true" {
-		in.All = false // release 0.3.0 ignored other spellings beside a condition
-	}
 	switch {
 	case in.All == (p != cache.Purge{}):
 		return nil, errors.New("expected a tenant, a host or a prefix, or else all")

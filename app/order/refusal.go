@@ -40,7 +40,7 @@ func conflict(err error) error {
 	return &Refusal{http.StatusConflict, err}
 }
 
-// Busy is a refusal after which commands repeat their request. Those of earlier releases know it by its last words.
+// Busy is a refusal after which commands repeat their request.
 func Busy(why string) error {
 	return &Refusal{http.StatusServiceUnavailable, problem.Busy.Mark(errors.New(why + " try again in a moment"))}
 }

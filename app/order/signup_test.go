@@ -174,42 +174,6 @@ func useFile(t *testing.T, e *Env, content string) {
 	}
 }
 
-// TestImportEndsRemovedTenants: release 0.3.0 removes a tenant only from the file, and the store still has it from before the export.
-func TestImportEndsRemovedTenants(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, a, b := pair(t)
-		a.Param = func(Param) string { return "" }
-		importAll := func(list ...WholeTenant) {
-			t.Helper()
-			a.Body = map[string]json.RawMessage{"tenants": []byte(encode(list))}
-			if _, err := postTo("/stored-tenants").Run(a); err != nil {
-				t.Fatal(err)
-			}
-		}
-		importAll(WholeTenant{Name: "acme", ID: 1}, WholeTenant{Name: "bolt", ID: 2}, WholeTenant{Name: "core", ID: 3}, WholeTenant{Name: "dune", ID: 4})
-		for _, c := range []*Call{a, b} {
-			useFile(t, c.Env, "name,id\n#removed acme,1\n#removed bolt,2\nbolt,9\n#removed core,3\ncore,3\n#removed other,4\n")
-		}
-		lost := time.Now().UnixMilli()
-		a.Book.NoteUndated([]tenant.LostName{{Hash: tenant.HashName("bolt"), At: lost, ID: 2, IsRename: true}})
-		time.Sleep(time.Second)
-		importAll(WholeTenant{Name: "bolt", ID: 9}, WholeTenant{Name: "core", ID: 3})
-		for _, c := range []*Call{a, b} {
-			for name, id := range map[string]tenant.ID{"acme": 0, "bolt": 9, "core": 3, "dune": 4} {
-				if got := c.Stored.Named(name).ID; got != id {
-					t.Errorf("%s has the ID %d, want %d", name, got, id)
-				}
-			}
-			if !c.Stored.WasDeleted(1) || c.Book.NameLoss("bolt").For(9) != lost {
-				t.Errorf("the ID of acme is retired: %t; the tokens of the new bolt end at %+v", c.Stored.WasDeleted(1), c.Book.NameLoss("bolt"))
-			}
-			if at := c.Book.DeletedAt([]byte("bolt"), 2); at != lost {
-				t.Errorf("the orders of the old bolt end at %d, want %d", at, lost)
-			}
-		}
-	})
-}
-
 // TestImportEndsNoWantedTenant: nothing can undo that end.
 func TestImportEndsNoWantedTenant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -16,7 +16,7 @@ type hello struct {
 	NodeID                 string // name and digits, unique in the installation
 	Name                   string
 	Generation             uint64         // start time of the process; greater after a restart
-	Program                string         `json:",omitempty"` // version of the program, such as 0.1.0
+	Program                string         `json:",omitempty"` // version of the program, such as 1.2.0
 	Shards                 map[string]int // number of shards, by kind of state
 	Continues              bool           `json:",omitempty"` // it has just continued an earlier process, with all its state
 	Port                   uint16         `json:",omitempty"` // at which it accepts peers

@@ -13,8 +13,7 @@ const (
 	ConfigNewer = "newer"
 	ConfigOlder = "older"
 	ConfigOther = "other" // different, but it is not known which one is newer
-	// ConfigUnknown means that it cannot be compared, because the peer has a much older version of
-	// Jetway, see firstReleaseConn.
+	// ConfigUnknown means that it cannot be compared, because the peer has not said what it has.
 	ConfigUnknown = "unknown"
 )
 
@@ -39,15 +38,6 @@ func configAge(own, theirs *Status) string {
 		return ConfigNewer
 	}
 	return ConfigOlder
-}
-
-// RoutesPart is the part with the defaults for the routes of Kubernetes. It is not in Status.ConfigVersion, because peers of 0.3.0
-// do not have it, and would take that version for another one.
-const RoutesPart = "services.defaults"
-
-// routesDiffer reports whether both have a RoutesPart, and not the same.
-func routesDiffer(own, theirs map[string]string) bool {
-	return own[RoutesPart] != "" && theirs[RoutesPart] != "" && own[RoutesPart] != theirs[RoutesPart]
 }
 
 // shareConfig sends the hashes of the parts of our configuration to the peers, so

@@ -1,19 +1,11 @@
 package standby
 
 import (
-	"cmp"
-	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/rs/zerolog"
-
-	"jetway/balancer/session"
-	"jetway/test/harness"
 )
 
 // TestConfigState: the hashes decide whether two configurations differ, and the
@@ -81,31 +73,5 @@ func TestFullWarning(t *testing.T) {
 		if list := m.Warnings(); len(list) != 0 {
 			t.Errorf("still warns: %q", list)
 		}
-	})
-}
-
-// TestRoutesOfPeers: their defaults count although the versions are the same, but not at a peer that does not tell them.
-func TestRoutesOfPeers(t *testing.T) {
-	key, book := keyFile(t, session.NewSecret()), new(addressBook)
-	var first *Mesh
-	var running sync.WaitGroup
-	t.Cleanup(running.Wait)
-	for i, parts := range []map[string]string{{RoutesPart: "a"}, {RoutesPart: "b"}, {"tenants.super": ""}} {
-		name := fmt.Sprint("lb", i)
-		m, err := New(Config{Listen: "127.0.0.1:0", KeyFile: key}, OwnIdentity{"i", name, name, "1.0.0"}, Options{PeerAddresses: book.list,
-			Status:      func() Status { return Status{Version: "v1", ConfigVersion: "1", ConfigEpoch: uint64(1 + i)} },
-			ConfigParts: func() map[string]string { return parts }}, zerolog.Nop())
-		if err == nil {
-			err = m.Listen()
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		first = cmp.Or(first, m)
-		book.add(m.Address().String())
-		running.Go(func() { m.Run(t.Context()) })
-	}
-	harness.Eventually(t, "only lb1 differs", func() bool {
-		return len(first.configParts.OfPeers()) == 2 && slices.Equal(WithOtherConfig(first.Peers()), []string{"lb1 has version 1 (newer, services.defaults differs)"})
 	})
 }

@@ -168,9 +168,7 @@ func (m *Mesh) Peers() []PeerView {
 			Generation: p.generation, Status: v.Remote.Status, Leader: leader == p.nodeID,
 			DivergentShards: v.DivergentShards, ShardsToReceive: v.ShardsToReceive, ShardsToSend: v.ShardsToSend,
 			SendLag: v.SendLag.Seconds(), ReceiveLag: float64(v.Remote.LagMillis) / 1000, Counts: v.Counts}
-		if e.ConfigState = configState(&own, &e.Status); e.ConfigState == ConfigSame && e.Connected && routesDiffer(ownParts, parts[p.nodeID]) {
-			e.ConfigState = configAge(&own, &e.Status)
-		}
+		e.ConfigState = configState(&own, &e.Status)
 		e.SameConfig = e.ConfigState == ConfigSame || e.ConfigState == ConfigUnknown
 		if theirs := parts[p.nodeID]; e.Connected && !e.SameConfig && theirs != nil {
 			if e.ConfigDiffers = partsThatDiffer(m.ownHello.Name, p.name, ownParts, theirs); e.ConfigDiffers == nil {

@@ -29,7 +29,7 @@ import (
 //	PERIOD[_N].seal    what they were, see seal
 //
 // A process has journals with an N of its own if there is a database, if a peer may have a later copy, or if counts come after the
-// records were written, as after a full disk. Release 0.3.0 then begins PERIOD.open again, whose records get an N from 2.
+// records were written, as after a full disk. If PERIOD.open has records already, its next ones get an N from 2.
 // A lock on the folder lets both processes of an upgrade use it.
 const (
 	openSuffix    = ".open"
@@ -364,16 +364,13 @@ func (f *folder) tidy(now, removeBefore time.Time) (damaged []string, err error)
 	return damaged, err
 }
 
-// removedFile has the end of the newest period whose records were removed. Release 0.3.0 has that only as the time of the
-// file, which a copy can lose.
+// removedFile has the end of the newest period whose records were removed.
 const removedFile = "removed"
 
 func (f *folder) removedUntil() (until time.Time, ok bool) {
 	text, _ := files.ReadMax(filepath.Join(f.path, removedFile), 1<<10) // usually there is none
-	if until, err := time.Parse(time.RFC3339, strings.TrimSpace(string(text))); err == nil {
-		return until, true
-	}
-	return f.timeOf(removedFile)
+	until, err := time.Parse(time.RFC3339, strings.TrimSpace(string(text)))
+	return until, err == nil
 }
 
 // timeOf returns when a file of the folder was modified.

@@ -129,15 +129,15 @@ func (k *Keeper) explainLeft(r *Result, reason string) {
 // addDatabase takes the files that no answer has. lacking is how much less the selected rows have than the totals of their files.
 func (c *collector) addDatabase(ctx context.Context, db Database, s Selection, answers []standby.Answer) (lacking int64, err error) {
 	list, err := db.Files(ctx, s)
-	answered, earlier, isDivided := filesIn(answers), earlierIn(answers), map[string]bool{} // the last two by folder
+	answered, isDivided := filesIn(answers), map[string]bool{} // the second by folder
 	for key := range answered {
 		isDivided[key[0]] = true
 	}
-	s.NotFolders = slices.AppendSeq(slices.Collect(maps.Keys(earlier)), maps.Keys(isDivided))
+	s.NotFolders = slices.Collect(maps.Keys(isDivided))
 	for i := 0; i < len(list) && err == nil; i++ {
 		f := &list[i]
-		if copies := answered[[2]string{f.Folder, f.Stem}]; copies != nil || earlier[f.Folder] != "" {
-			if earlier[f.Folder] != f.Node && (copies == nil || copies[0].total < uint64(f.Total)) {
+		if copies := answered[[2]string{f.Folder, f.Stem}]; copies != nil {
+			if copies[0].total < uint64(f.Total) {
 				c.Gaps = append(c.Gaps, fmt.Sprintf("it has more of the file %s of %s than a folder that cannot exchange usage with it", f.Stem, f.Node))
 			}
 			continue

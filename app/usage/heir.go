@@ -311,7 +311,7 @@ func (k *Keeper) restoredIn(q *Query) (notes []string) {
 }
 
 func noteRestore(r store.Restore) string {
-	return fmt.Sprintf("%s started at %s with a copy of its folder, or after its machine had failed; if that was a backup, this can lack usage that only its lost folder had, or count an open period twice if the backup is of Jetway 0.3.0 and was unpacked over that folder",
+	return fmt.Sprintf("%s started at %s with a copy of its folder, or after its machine had failed; if that was a backup, this can lack usage that only its lost folder had, or count an open period twice and was unpacked over that folder",
 		nameOf(r.Node), r.At.UTC().Format(time.RFC3339))
 }
 

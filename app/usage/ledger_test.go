@@ -47,10 +47,10 @@ func TestLedger(t *testing.T) {
 		l.raise(label("bolt"), part("peer", today, int64(5+ahead)))
 		expect("bolt", int64(5+ahead))
 	}
-	l.raiseByName("bolt", part("old", today, 100))
-	l.raiseByName("bolt", part("peer", today, 17)) // it has gone back to the earlier release
+	l.raise("bolt", part("old"+wholeMark, today, 100))
+	l.raise("bolt", part("peer"+wholeMark, today, 17)) // it has gone back to the earlier release
 	expect("bolt", 117)
-	l.raiseByName("bolt", part("upgraded", today, 40)) // from the files of the earlier release, before the peer itself is heard
+	l.raise("bolt", part("upgraded"+wholeMark, today, 40)) // from the files of the earlier release, before the peer itself is heard
 	l.raise(label("bolt"), part("upgraded", today, 40))
 	expect("bolt", 157)
 	ids = map[string]tenant.ID{"volt": 1, "bolt": 2}
@@ -239,6 +239,7 @@ func TestRenameBesideEarlierRelease(t *testing.T) {
 		if err := files.ReplaceText(journal, 0o600, time.Now(), string(text)); err != nil {
 			t.Fatal(err)
 		}
+		spentOfPeer := book{"bolt": {Date: meter.DateOf(time.Now()), Day: meter.Use{30}, Month: meter.Use{30}}}
 		var book *orders.Book
 		p := beginWithRenames(t, dir, cfg, &book)
 		p.ids.Store("bolt", tenant.ID(1))
@@ -247,7 +248,7 @@ func TestRenameBesideEarlierRelease(t *testing.T) {
 		p.ids.Store("bolt", tenant.ID(2))
 		book.NoteRename("bolt", 1)
 		p.NoteRename("bolt", "volt")
-		p.takeBook("old", map[string]meter.Spent{"bolt": {Date: meter.DateOf(time.Now()), Day: meter.Use{30}, Month: meter.Use{30}}}, false)
+		p.ImportSpent("old", spentOfPeer.encode())
 		if next, renamed := p.serve("bolt", 100), p.serve("volt", 100); next != 100 || renamed != 40 {
 			t.Errorf("the quota admits %d of the new tenant, and %d of the renamed one", next, renamed)
 		}

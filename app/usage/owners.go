@@ -10,9 +10,8 @@ import (
 	"jetway/tenant/meter"
 )
 
-// A journal has only names, because release 0.3.0 must read and write it during an upgrade and after going back. A second file
-// has its lines again, with the ID and the plan. What only the journal has counts without them, and at the time when the
-// journal was last written.
+// A journal has only names. A second file has its lines again, with the ID and the plan. What only the journal has counts
+// without them, and at the time when the journal was last written. Both processes of an upgrade use the same two files.
 
 const (
 	// ownersSuffix follows the name of the journal.
@@ -97,13 +96,13 @@ func (f *folder) openOwners(in *file) (*file, error) {
 	return &file{journal: opened, size: info.Size()}, nil
 }
 
-// prepareOwners lets the second file catch up with what release 0.3.0 has added to a journal, before the time of that is lost.
+// prepareOwners lets the second file catch up with what only its journal has, before the time of that is lost.
 func (f *folder) prepareOwners(in *file) {
 	path := f.pathOf(in.stem, in.suffix)
 	journal, err := os.Stat(path)
 	if err != nil {
 		if isGone(path) {
-			os.Remove(path + ownersSuffix) // that release leaves it behind
+			os.Remove(path + ownersSuffix)
 		}
 	} else if owners, err := os.Stat(path + ownersSuffix); err != nil || owners.ModTime().Before(journal.ModTime()) {
 		f.compact(in, journal.Size())

@@ -75,7 +75,7 @@ func (a *Amounts) more() (list meter.Amounts) {
 	return list
 }
 
-// complete gives what release 0.3.0 has counted a whole time.
+// complete gives a whole time to what was counted without one.
 func (a *Amounts) complete() { a.WholeMemberSeconds = max(a.WholeMemberSeconds, a.MemberSeconds) }
 
 // Counts converts the amounts back.
@@ -105,7 +105,7 @@ type Record struct {
 type Identity struct {
 	// AfterDeletion is when an earlier tenant with the same ID was deleted; for one without an ID, with the same name.
 	AfterDeletion time.Time `json:"after_deletion,omitzero"`
-	TenantID      int64     `json:"tenant_id,omitempty"`      // missing: it has none, or release 0.3.0 has counted this
+	TenantID      int64     `json:"tenant_id,omitempty"`      // missing: it has none, or this was counted without it
 	TenantTextID  string    `json:"tenant_text_id,omitempty"` // its ID in the directory, if that is no number; tenant_id then follows from it
 	Plan          string    `json:"plan,omitempty"`           // that it had at its last request
 }

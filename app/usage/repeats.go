@@ -8,7 +8,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 
 	"jetway/app/standby"
 )
@@ -21,24 +20,9 @@ func copyName(holder, node string) string { return holder + "/" + node }
 
 func isCopy(a standby.Answer) bool { return strings.Contains(a.Node, "/") }
 
-// earlierIn returns the nodes that have answered with release 0.3.0, by folder. They name no files, so nothing else of it can count.
-func earlierIn(answers []standby.Answer) map[string]string {
-	nodes := map[string]string{}
-	for _, a := range answers {
-		var p struct {
-			Totals       json.RawMessage
-			InDatabaseAs string
-		}
-		if a.Err == nil && json.Unmarshal(a.Body, &p) == nil && p.Totals == nil && p.InDatabaseAs == "" {
-			nodes[folderID(a.Node)] = a.Node
-		}
-	}
-	return nodes
-}
-
 // withCopies adds an answer for each copy, and an empty one for each load balancer that has left, and has not answered itself.
 func withCopies(answers []standby.Answer) []standby.Answer {
-	all, earlier := slices.Clone(answers), sync.OnceValue(func() map[string]string { return earlierIn(answers) })
+	all := slices.Clone(answers)
 	for _, a := range answers {
 		var p struct {
 			Copies    map[string]json.RawMessage
@@ -47,14 +31,12 @@ func withCopies(answers []standby.Answer) []standby.Answer {
 		json.Unmarshal(a.Body, &p) // sumUp reports an error
 		for _, node := range p.Inherited {
 			all = slices.DeleteFunc(all, func(b standby.Answer) bool { return b.Node == node && b.Err == standby.ErrNotConnected })
-			if earlier()[folderID(node)] == "" && !slices.ContainsFunc(all, func(b standby.Answer) bool { return b.Node == node }) {
+			if !slices.ContainsFunc(all, func(b standby.Answer) bool { return b.Node == node }) {
 				all = append(all, standby.Answer{Name: nameOf(node), Node: node, Body: []byte(`{"Totals":{}}`)})
 			}
 		}
 		for _, node := range slices.Sorted(maps.Keys(p.Copies)) {
-			if earlier()[folderID(node)] == "" {
-				all = append(all, standby.Answer{Name: nameOf(node), Node: copyName(a.Node, node), Body: p.Copies[node]})
-			}
+			all = append(all, standby.Answer{Name: nameOf(node), Node: copyName(a.Node, node), Body: p.Copies[node]})
 		}
 	}
 	return all
@@ -122,7 +104,7 @@ func repeatsIn(answers []standby.Answer, renames map[string]string) map[string][
 	repeats, lastName := map[string][]string{}, func(c copyAt) string { return cmp.Or(renames[path.Base(c.node)], path.Base(c.node)) }
 	for key, copies := range filesIn(answers) {
 		for i, c := range copies {
-			// Otherwise they are of two clones with release 0.3.0, in which no process has journals of its own.
+			// Otherwise they are of two clones, which have each continued a journal that belongs to no process.
 			if slices.ContainsFunc(copies[:i], func(greater copyAt) bool {
 				return c.total == greater.total || c.isCut || isOfOneProcess(key[1]) || lastName(c) == lastName(greater)
 			}) {

@@ -1,14 +1,12 @@
 package usage
 
 import (
-	"context"
 	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"jetway/app/standby"
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
 	"jetway/tenant/meter"
@@ -66,22 +64,6 @@ func TestOldClonesAddUp(t *testing.T) {
 		}
 		s.expectWholeBillAt("a")
 		s.leave("c", "a") // by the times, it is an earlier name
-		s.expectWholeBillAt("a")
-	})
-}
-
-// c has returned with release 0.3.0, which takes no copy and names no files.
-func TestCopyOfAnEarlierReleaseCountsOnce(t *testing.T) {
-	inSite(t, "", func(s *site) {
-		s.serve("c", 3)
-		s.leave("c", "a")
-		s.start("c")
-		c := s.all["c"]
-		c.handlers[askInherit] = func(context.Context, []byte) ([]byte, error) { return nil, standby.ErrOlderPeer }
-		s.expectWholeBillAt("a")
-		c.handlers[askUsage] = func(context.Context, []byte) ([]byte, error) {
-			return []byte(`{"Sums": [{"tenant": "acme", "requests": 3, "status_2xx": 3}]}`), nil
-		}
 		s.expectWholeBillAt("a")
 	})
 }

@@ -22,7 +22,7 @@ type seal struct {
 
 const sealFormat = "jetway usage-seal 1\nrecords %d\nsum %x\nlost %d\n"
 
-// sealOwners is a last line, which release 0.3.0 neither writes nor reads.
+// sealOwners is a last line, which a seal can lack.
 const sealOwners = "owners %x\n"
 
 func (s *seal) add(r *Record) {

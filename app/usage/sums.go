@@ -73,7 +73,7 @@ type part struct {
 	Records []Record   `json:",omitempty"`
 	Gaps    []string   `json:",omitempty"` // why it may be too low
 	Refusal string     `json:",omitempty"` // what is wrong with the query
-	// Totals has StoredFile.Total of each file in that time, by stem, also of Query.Repeats; nil with release 0.3.0.
+	// Totals has StoredFile.Total of each file in that time, by stem, also of Query.Repeats.
 	Totals map[string]uint64 `json:",omitzero"`
 	// Cut has those of which a backup or a database may have had only the beginning.
 	Cut map[string]bool `json:",omitempty"`

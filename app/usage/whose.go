@@ -13,7 +13,7 @@ import (
 // Usage without an ID is that of the tenant which had its name all the time in which it was counted. If that is not certain,
 // it is nobody's.
 
-// owner is a tenant, as records have it. The zero value is one without an ID, or one that release 0.3.0 has counted.
+// owner is a tenant, as records have it. The zero value is one without an ID, or one that was counted without it.
 type owner struct{ id, since int64 }
 
 func ownerOf(who tenant.Who) owner { return owner{who.ID.Public(), who.Since} }
@@ -34,7 +34,7 @@ func (o *Options) history() history {
 	return history{o.DeletedAt, o.PlanOfToday, o.NextLoss, o.SignedUpAt}
 }
 
-// isOlder reports whether a tenant can have existed before a time. An editor or release 0.3.0 can free a name without a trace.
+// isOlder reports whether a tenant can have existed before a time. An editor can free a name without a trace.
 func (h history) isOlder(o owner, than int64) bool {
 	return o.since < than && (h.signedUpAt == nil || o.id == 0 || h.signedUpAt(tenant.ID(o.id)) < than)
 }

@@ -24,7 +24,7 @@ const (
 // The encrypted block has the member's ID (8 bytes), the time when the cookie
 // was issued (Unix seconds, 4 bytes), and 4 bytes that make two cookies for the same
 // member look different: two random ones, or the SiteID if there are several sites, and
-// the fraction of that second. In 0.3.0 these two are random too. Cluster and tenant are associated data
+// the fraction of that second. They can be random too. Cluster and tenant are associated data
 // (RFC 5297, 3): the cookie is not valid for others.
 //
 // The cipher is AES-SIV with two AES-128 keys, because load balancers with the same

@@ -93,7 +93,7 @@ func ParseTags(a Node, p Policy) (balancer.Member, error) {
 		return balancer.Member{}, err
 	}
 	if _, ok := ParseNumber(tags[TagCapacity], 0, balancer.MaxCapacity); !ok {
-		delete(tags, TagCapacity) // earlier releases ignored this tag, so it can be that of another program
+		delete(tags, TagCapacity) // this tag can be that of another program
 	}
 	r := TagReader{Tags: tags, Problem: "cannot use tag %q with value %q: expected %s"}
 	if theirs, ok := tags[TagInstallation]; ok && theirs != p.Installation {

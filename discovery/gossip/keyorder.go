@@ -61,7 +61,7 @@ func (o keyOrder) GetBroadcasts(overhead, limit int) [][]byte {
 }
 
 // MergeRemoteState implements memberlist.Delegate. The first state tells what happened before this node came, which Serf agents
-// and 0.3.0 still send.
+// still send.
 func (o keyOrder) MergeRemoteState(state []byte, join bool) {
 	if join && o.since.Load() == 0 && len(state) > 0 && state[0] == stateType {
 		var clocks struct{ QueryLTime uint64 }

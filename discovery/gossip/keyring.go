@@ -94,7 +94,7 @@ func (k *keyring) readStored(inFile [][]byte) ([][]byte, error) {
 		k.log.Warn().Str("file", k.storedPath).Err(err).Msg("cannot use the gossip keys stored in state_dir; using key_file")
 	}
 	if k.damaged = damaged; len(newer) > 0 {
-		for _, key := range inFile { // 0.3.0 notes none
+		for _, key := range inFile { // the stored keys need not have that note
 			if !hasKey(newer, key) {
 				k.noteRemoved(Fingerprint(key))
 			}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/discovery/announce"
 )
@@ -29,27 +28,13 @@ func (g *Gossip) Recheck(old discovery.Found) discovery.Found {
 		if i < len(old.Nodes) {
 			node = old.Nodes[i]
 		}
-		var err error
-		if m.Signed, err = g.checkAgain(m, a, now); err != nil {
+		a.Now = now
+		checked, err := announce.ParseMemberTags(a, g.builder.policy)
+		if m.Signed = checked.Signed; err != nil {
 			f.Rejected = append(f.Rejected, discovery.Rejection{Node: node, Reason: err.Error()})
 			continue
 		}
 		f.Members, f.Nodes, f.Announced = append(f.Members, m), append(f.Nodes, node), append(f.Announced, a)
 	}
 	return f
-}
-
-// checkAgain checks what a member has announced. Release 0.3.0 does not pass that on in an upgrade. Its word for a signature
-// counts for as long as gossip can need to find the node.
-func (g *Gossip) checkAgain(m balancer.Member, a announce.Node, now time.Time) (signed bool, err error) {
-	policy := g.builder.policy
-	if a.Tags == nil {
-		a = announce.Node{Name: m.ID, Tags: announce.TagsOf(m, m.ID, "")}
-		if signed = m.Signed && now.Sub(g.createdAt) < failedGraceDefault; signed {
-			policy.Verifier = nil
-		}
-	}
-	a.Now = now
-	checked, err := announce.ParseMemberTags(a, policy)
-	return signed || checked.Signed, err
 }

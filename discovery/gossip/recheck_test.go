@@ -83,25 +83,18 @@ func TestInheritedMembersAreChecked(t *testing.T) {
 			}
 		}
 		lists := lb.membership.CurrentLists()
-		earlier := map[string]discovery.MemberList{"gossip": {Members: lists["gossip"].Members}} // all that release 0.3.0 passes on
 		m, _ := upgrade(lists, replaced)
 		want("another key", m, "plain")
-		for _, lists := range []map[string]discovery.MemberList{lists, earlier} {
-			m, _ = upgrade(lists, more)
-			want("a key for the other domain", m, "signed")
-			m, _ = upgrade(lists, narrowed)
-			want("fewer networks", m, "signed")
-		}
+		m, _ = upgrade(lists, more)
+		want("a key for the other domain", m, "signed")
+		m, _ = upgrade(lists, narrowed)
+		want("fewer networks", m, "signed")
 
 		m, _ = upgrade(lists, same)
 		m, g := upgrade(m.CurrentLists(), same)
-		fromEarlier, _ := upgrade(earlier, same)
-		want("the same key, from an earlier release", fromEarlier, "signed plain")
 		inBackground(t, "membership", m.Run)
-		inBackground(t, "membership", fromEarlier.Run)
 		time.Sleep(failedGraceDefault + 2*refreshInterval)
 		want("the same key", m, "signed plain")
-		want("a signature that cannot be checked", fromEarlier, "plain")
 		if use, err = g.Prepare(more); err != nil {
 			t.Fatal(err)
 		}

@@ -21,7 +21,7 @@ const (
 )
 
 // queryUnsaved returns why nodes cannot store their keys, by name. It waits for so many nodes, or for the end of the query,
-// because Serf agents and earlier releases do not respond. The query names the step, which Serf does not show to a node.
+// because Serf agents do not respond. The query names the step, which Serf does not show to a node.
 func (p *serfRunner) queryUnsaved(ctx context.Context, s *serf.Serf, nodes int, step keyChange) map[string]string {
 	unsaved := map[string]string{}
 	if err := p.saveKeys(step); err != nil {

@@ -74,7 +74,7 @@ func (s *Store) endFormerName() {
 	}
 }
 
-// Accept counts the records so far as all, because an earlier release has had no others.
+// Accept counts the records so far as all, because the load balancer has run before it had a store.
 func (s *Store) Accept() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 )
 
 // Amounts are sums that few requests have, sorted by name: what members report and rules cost, and those below. Release
-// 0.3.0 knows only Counts, so files and messages keep both apart.
+// Files and messages keep both apart.
 type Amounts []Amount
 
 // Amount is one of Amounts.

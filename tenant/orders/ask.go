@@ -71,7 +71,7 @@ type Plan struct {
 	Behind     string            `json:"behind,omitempty"`  // which host would stay in the old domain; empty: none
 	Opens      string            `json:"opens,omitempty"`   // which login or allow_from the new domain lacks; empty: none
 	Several    string            `json:"several,omitempty"` // why one old domain does not say it all; empty: it does
-	Lacking    string            `json:"lacking,omitempty"` // the cluster without a member; peers of 0.3.0 do not name it
+	Lacking    string            `json:"lacking,omitempty"` // the cluster without a member
 	HasMembers bool              `json:"has_members,omitempty"`
 	Notes      []string          `json:"notes,omitempty"`
 }

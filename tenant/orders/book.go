@@ -36,7 +36,7 @@ type Book struct {
 	tagTable  *store.Table
 	ownTags   atomic.Pointer[[]string] // see tags
 	usesStore atomic.Bool
-	// formerNames has for a name the orders that tenants took along when they gave it up. Other sites and earlier releases
+	// formerNames has for a name the orders that tenants took along when they gave it up. Other sites and imported files
 	// can still have them under that name. It also has the keys of other sites' records whose tenant was gone there and here.
 	formerNames *store.Table
 	// renamed has the tenants that have another name in our directory than in their record, or have had that. A peer with
@@ -292,7 +292,7 @@ func (b *Book) Paused() (list []*Record) {
 	return list
 }
 
-// Merge adds records that have only a name, as an earlier release gives them. idOf returns the second argument of Of.
+// Merge adds records that have only a name. idOf returns the second argument of Of.
 func (b *Book) Merge(idOf func(name string) tenant.ID, records ...*Record) {
 	for _, r := range records {
 		if r == nil || !tenant.ValidName(r.Tenant) || r.ChangedAt == 0 {

@@ -252,7 +252,7 @@ func commonPlan(o *Order, answers []Answer) (plan Plan, err error) {
 	case !moves:
 		return plan, fmt.Errorf("tenant %q is already in domain %s", o.Tenant, o.To)
 	case !plan.HasMembers:
-		return plan, fmt.Errorf("no member of %s is up", cmp.Or(plan.Lacking, o.To))
+		return plan, fmt.Errorf("no member of %s is up", plan.Lacking)
 	}
 	return plan, nil
 }

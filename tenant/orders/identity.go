@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"jetway/internal/loop"
 	"jetway/internal/store"
@@ -152,9 +151,6 @@ func (b *Book) wasTakenAlong(stored store.Record) bool {
 	r.remove(Orders(former.Value).Decode().ended())
 	return former.Key != "" && r.Last() == 0
 }
-
-// EarlierKeepsFor is how long release 0.3.0 keeps a record without effect.
-const EarlierKeepsFor = 30 * 24 * time.Hour
 
 // EndsExcept returns the ends of those orders that another record neither has nor has replaced.
 func (r *Record) EndsExcept(other *Record) *Record {

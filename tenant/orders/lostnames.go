@@ -229,17 +229,6 @@ func (n *lostNames) noteEndOfID(hash uint64, at int64) {
 	n.byHash.Store(hash, l)
 }
 
-// NoteUndated stores those of tenant.List.UndatedLosses that are not known with any time.
-func (b *Book) NoteUndated(list []tenant.LostName) {
-	n := &b.deleted.names
-	n.mu.Lock()
-	list = slices.DeleteFunc(list, func(l tenant.LostName) bool {
-		return slices.ContainsFunc(n.all[l.Hash], func(known tenant.LostName) bool { return known.ID == l.ID })
-	})
-	n.mu.Unlock()
-	b.NoteLostNames(list...)
-}
-
 // earlierOwner returns the tenant that has given up a name after the last order of a record without an ID; 0: none has.
 func (b *Book) earlierOwner(r *Record) tenant.ID {
 	if l, has := b.NextLoss(r.Tenant, r.ChangedAt); has && l.IsRename {

@@ -28,7 +28,7 @@ import (
 )
 
 // Record has the orders for one tenant. It is immutable. Its numbers grow with each order, and are about the time in
-// Unix milliseconds, but nothing depends on exact clocks. Its JSON is what release 0.3.0 has stored and sent.
+// Unix milliseconds, but nothing depends on exact clocks. Its JSON leaves some fields out.
 type Record struct {
 	Tenant    string           `json:"tenant"`
 	ChangedAt int64            `json:"changed_at"`
@@ -102,7 +102,7 @@ type Place struct {
 
 // LastCutover returns the number of the cutover, also if the configuration decides again; 0: there was none.
 func (p Place) LastCutover() int64 {
-	if p.Cutover == 0 && p.Was != "" { // release 0.3.0 does not keep it
+	if p.Cutover == 0 && p.Was != "" { // an imported record lacks it
 		return p.Number
 	}
 	return p.Cutover
@@ -205,8 +205,8 @@ func later[T Place | State](own, other map[string]T, number func(T) int64) map[s
 	return all
 }
 
-// compareText decides between two orders that have the same number by chance. It does so like release 0.3.0, and then
-// by what that does not know.
+// compareText decides between two orders that have the same number by chance. It does so by their JSON, and then
+// by what that leaves out.
 func compareText[T Pause | Place | State](a, b T) int {
 	x, _ := json.Marshal(a) // both have only plain values
 	y, _ := json.Marshal(b)

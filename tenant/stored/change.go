@@ -46,8 +46,7 @@ type Draft struct {
 	now     int64
 	tenants []*Tenant
 	byID    map[tenant.ID]*Tenant
-	copies  map[tenant.ID]bool // see EndCopy
-	read    []string           // what it depends on, for Hold
+	read    []string // what it depends on, for Hold
 }
 
 // keysOfRecords returns those of the tenants that it has read.
@@ -120,14 +119,6 @@ func (w *Draft) Retire(id tenant.ID) {
 	if t := w.WithID(id); len(t.fields) == 0 {
 		t.set(markBirth, flag(true), true)
 	}
-}
-
-// EndCopy leaves only the ID of a tenant that has left the directory in use. It gave up its name there, where another tenant can
-// have it by now, so Change.GivesUp is not called.
-func (w *Draft) EndCopy(id tenant.ID) {
-	t := w.WithID(id)
-	t.fields = t.fields.ended()
-	w.copies[id] = true
 }
 
 // Dismiss ends the Conflict of a tenant that has lost its ID. It reports whether there is one.
@@ -245,7 +236,7 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 		return store.Round{}, ErrNotJoined
 	}
 	draft := func() (*Draft, error) {
-		w := &Draft{d: d, now: time.Now().UnixMilli(), byID: map[tenant.ID]*Tenant{}, copies: map[tenant.ID]bool{}}
+		w := &Draft{d: d, now: time.Now().UnixMilli(), byID: map[tenant.ID]*Tenant{}}
 		err := c.Edit(w)
 		if err == nil {
 			err = w.check()
@@ -323,7 +314,7 @@ var errNeedsMore = errors.New("the tenants have changed")
 // eachFreedName calls f with the tenants that the draft renames or deletes, and the names that they still have.
 func (w *Draft) eachFreedName(f func(name string, t *Tenant)) {
 	for _, t := range w.tenants {
-		if was := w.d.WithID(t.ID); was.Exists() && !w.copies[t.ID] && (!t.Exists() || t.Name != was.Name) {
+		if was := w.d.WithID(t.ID); was.Exists() && (!t.Exists() || t.Name != was.Name) {
 			f(was.Name, t)
 		}
 	}

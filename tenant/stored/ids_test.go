@@ -251,7 +251,7 @@ func TestSilentPeerWithoutStore(t *testing.T) {
 	for _, forgets := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			w := byGossip(t, func(s *store.Store) {
-				s.Import(store.Balancer{Node: "old-1", Name: "old", Until: time.Now().Add(store.EarlierStay).UnixMilli()}, time.Now())
+				s.Import(store.Balancer{Node: "old-1", Name: "old"}, time.Now())
 			}, "a")
 			a := w.ProcessOf(w.Hosts[0])
 			if a.Store.Accept(); forgets {

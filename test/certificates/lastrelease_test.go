@@ -2,9 +2,7 @@ package certificates
 
 import (
 	"crypto/x509"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -84,18 +82,9 @@ func TestLastRelease(t *testing.T) {
 			}
 			keepsAndRenews("after an upgrade to " + to)
 		}
-		harness.EventuallyNil(t, "the old files are gone", func() error {
-			if left, _ := filepath.Glob(filepath.Join(s.stateDir, "certificates", "*.json")); len(left) > 0 || !s.storeHas(string(cert.Raw)) {
-				return fmt.Errorf("there are %v; the store has the certificate: %v", left, s.storeHas(string(cert.Raw)))
-			}
-			return nil
-		})
 		j.Stop()
-		if out, err := exec.Command(program, "downgrade", "-c", filepath.Join(j.Dir, "loadbalancer.conf")).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
 		j = s.start(t, p, harness.WithBinary(last))
-		keepsAndRenews("after jetway downgrade")
+		keepsAndRenews("after a start of the last release")
 		j.Stop()
 		j = s.start(t, p)
 		keepsAndRenews("after a start with the files of the last release")

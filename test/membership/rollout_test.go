@@ -365,7 +365,7 @@ func (r *rollout) killAll() {
 	}
 }
 
-// TestRolloutFromLastRelease: the pods of the last release cannot leave, but block nothing when they are gone.
+// TestRolloutFromLastRelease: the pods of the last release leave their orders and usage to the new ones.
 func TestRolloutFromLastRelease(t *testing.T) {
 	harness.LongOnly(t)
 	r := newRollout(t, "")
@@ -381,7 +381,7 @@ func TestRolloutFromLastRelease(t *testing.T) {
 	r.awaitUnlisted("jetway-1", "jetway-2")
 	r.awaitPeers()
 	r.checkOrders()
-	if _, err := r.run(r.pods[0], "usage"); err == nil || !strings.Contains(err.Error(), "jetway peers forget jetway-1") {
-		t.Errorf("the bill does not say what it lacks: %v", err)
+	if _, err := r.run(r.pods[0], "usage"); err != nil {
+		t.Errorf("the bill is not whole: %v", err)
 	}
 }

@@ -2,10 +2,7 @@ package membership
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -55,28 +52,4 @@ func TestUpgradeWithGossip(t *testing.T) {
 	}
 	f("with state")
 	f("without state", harness.WithFile("state", "this is no folder"))
-}
-
-// TestKeyChangeWhileGoingBack: the last release reads the keys only at its start, and would accept a key that is removed after that.
-func TestKeyChangeWhileGoingBack(t *testing.T) {
-	harness.Thorough(t)
-	t.Parallel()
-	_, last := harness.LastRelease(t)
-	s, dir := newSite(t), t.TempDir()
-	program, second := filepath.Join(dir, "jetway"), filepath.Join(dir, "second.key")
-	if err := os.Symlink(harness.Binary(t), program); err != nil {
-		t.Fatal(err)
-	}
-	mustRun(t, dir, "keygen", "gossip", "--out", "first.key")
-	mustRun(t, dir, "keygen", "gossip", "--out", second)
-	s.gossipMore = ", key_file: gossip.key"
-	j := s.start(t, harness.WithProgram(program), harness.WithFile("gossip.key", read(t, filepath.Join(dir, "first.key"))+read(t, second)))
-	harness.EventuallyNil(t, "gossip is up", func() error { _, err := run(t, dir, "gossip", "keys", "list", "--admin="+j.Admin); return err })
-	harness.Install(t, program, fmt.Appendf(nil, "#!/bin/sh\n[ $1 = version ] || %q gossip keys remove %q --admin=%s\nexec %q \"$@\"\n", harness.Binary(t), second, j.Admin, last))
-	if out, err := j.Upgrade(t); err == nil || !strings.Contains(out, "the gossip keys were changed") {
-		t.Errorf("%v: %s", err, out)
-	}
-	if out, err := j.Upgrade(t); err != nil { // the key is gone, so the command changes nothing
-		t.Errorf("%v: %s", err, out)
-	}
 }

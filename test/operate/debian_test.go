@@ -71,7 +71,7 @@ func TestDebian(t *testing.T) {
 
 	d.underLoad("going back", func() { d.replace("last") })
 	d.underLoad("a second upgrade", func() { d.replace("this") })
-	d.sh("systemctl stop jetway && jetway downgrade")
+	d.sh("systemctl stop jetway")
 	d.install("last")
 	d.sh("systemctl start jetway")
 	d.check("after going back while stopped")

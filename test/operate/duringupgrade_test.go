@@ -72,29 +72,3 @@ services: {s: {hosts: [a.test], respond: 200}}`, addr, harness.Loopback(harness.
 		t.Errorf("%v: %s", err, out)
 	}
 }
-
-// TestFirstOrderDuringUpgrade: the new process may be an earlier release, which would damage the folder. So it starts again.
-func TestFirstOrderDuringUpgrade(t *testing.T) {
-	harness.Thorough(t)
-	t.Parallel()
-	dir := t.TempDir()
-	program, first := filepath.Join(dir, "jetway"), filepath.Join(dir, "first")
-	if err := os.Symlink(harness.Binary(t), program); err != nil {
-		t.Fatal(err)
-	}
-	s := startUpgraded(t, harness.WithProgram(program))
-	harness.Install(t, program, fmt.Appendf(nil, "#!/bin/sh\n[ $1 != version ] && mkdir %q 2>/dev/null && exec sleep 1000\nexec %q \"$@\"\n", first, harness.Binary(t)))
-	upgraded := make(chan error, 1)
-	go func() {
-		_, err := s.Upgrade(t)
-		upgraded <- err
-	}()
-	harness.EventuallyNil(t, "the first attempt has begun", func() error { _, err := os.Stat(first); return err })
-	s.command(t, "weight", "learn/b", "7")
-	if err := <-upgraded; err != nil {
-		t.Fatal(err)
-	}
-	if out := s.command(t, "members"); !regexp.MustCompile(`learn +worker +b .* 7 `).MatchString(out) {
-		t.Errorf("the weight is lost:\n%s", out)
-	}
-}

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"jetway/internal/compat"
+	"jetway/app/admin"
 	"jetway/test/harness"
 )
 
@@ -152,7 +152,7 @@ func testPackage(t *testing.T, root, release, install, remove, purge string) str
 	sh(install)
 	sh("systemd-analyze verify --man=no jetway.service jetway-member@shop.service")
 	sh("cd /usr/lib/systemd/system && systemd-analyze security --no-pager --offline=true --threshold=30 jetway.service jetway-member@.service") // at most 3.0
-	if version := sh("jetway version"); !strings.HasPrefix(version, "jetway "+string(compat.Current)+"\n") || strings.Contains(version, "unknown") {
+	if version := sh("jetway version"); !strings.HasPrefix(version, "jetway "+admin.Release+"\n") || strings.Contains(version, "unknown") {
 		t.Errorf("the program does not know its version or commit:\n%s", version)
 	}
 	sh("systemctl enable --now jetway") // with the configuration of the package

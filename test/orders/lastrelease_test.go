@@ -1,10 +1,8 @@
 package orders
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"jetway/test/harness"
@@ -32,21 +30,15 @@ func TestLastRelease(t *testing.T) {
 		f.start()
 		return x
 	}
-	// give gives the next order of each kind, and waits for its effect. The last release does not wait for it itself.
+	// give gives the next order of each kind, and waits for its effect.
 	give := func(x *table, at *balancer, all ...*balancer) {
 		x.t.Helper()
 		for _, k := range kinds() {
-			if k.isNew || k.oneSite && x.a.site != x.b.site {
+			if k.oneSite && x.a.site != x.b.site {
 				continue
 			}
 			x.last[k.name]++
-			harness.EventuallyNil(x.t, k.name+" at "+at.name, func() error {
-				r := k.give(at, x.last[k.name])
-				if strings.Contains(r.text, "run the command on the leader") {
-					r = k.give(x.others(at)[0], x.last[k.name])
-				}
-				return r.err()
-			})
+			harness.EventuallyNil(x.t, k.name+" at "+at.name, func() error { return k.give(at, x.last[k.name]).err() })
 		}
 		x.page.Add(1)
 		if err := at.post("/cache/purge?all=true").err(); err != nil {
@@ -93,61 +85,15 @@ func TestLastRelease(t *testing.T) {
 		x.a.restart(t)
 		x.holds(x.a)
 	})
-	for _, disturbed := range []int{2, 3} {
-		t.Run(fmt.Sprintf("going back with an order during %d starts", disturbed), func(t *testing.T) {
-			x := begin(t, "eu")
-			install(t, x.a, harness.Binary(t))
-			x.a.upgrade(t)
-			x.a.must(t, "weight shopb1 100")
-			harness.Install(t, x.a.program, fmt.Appendf(nil, `#!/bin/sh
-if [ "$1" = run ]; then
-	echo >>%[1]q
-	n=$(wc -l <%[1]q) # the first start only finds out that the release needs the old files
-	[ $n -gt 1 -a $n -le %[2]d ] && %[3]q weight shopb1 $n --admin unix:%[4]q
-fi
-exec %[5]q "$@"
-`, filepath.Join(t.TempDir(), "starts"), disturbed+1, harness.Binary(t), x.a.Socket(), last))
-			out, err := x.a.Upgrade(t)
-			if isRefused := strings.Contains(out, "an order was given"); isRefused != (disturbed == 3) || isRefused != (err != nil) {
-				t.Fatalf("%v: %s", err, out)
-			}
-			harness.Eventually(t, "the last order counts", func() bool {
-				return strings.Contains(x.a.api("GET", "/members/shopb1").text, fmt.Sprintf(`"weight": %d,`, disturbed+1))
-			})
-		})
-	}
-	t.Run("going back with a block", func(t *testing.T) {
+	t.Run("restarts, there and back", func(t *testing.T) {
 		x := begin(t, "eu")
-		install(t, x.a, harness.Binary(t))
-		x.a.upgrade(t)
-		if err := x.a.post("/blocks?address=192.0.2.0/24").err(); err != nil {
-			t.Fatal(err)
+		for _, program := range []string{harness.Binary(t), last, harness.Binary(t)} {
+			give(x, x.a, x.a)
+			x.a.Stop()
+			install(t, x.a, program)
+			x.a.restart(t)
+			x.holds(x.a)
 		}
-		install(t, x.a, last)
-		x.a.upgrade(t)
-		harness.Eventually(t, "the warning", func() bool { return strings.Contains(x.a.Log(), "0.3.0 ignores blocks") })
-	})
-	t.Run("downgrade", func(t *testing.T) {
-		x := begin(t, "eu")
-		give(x, x.a, x.a)
-		x.a.Stop()
-		install(t, x.a, harness.Binary(t))
-		x.a.restart(t)
-		x.last["trace"] = 0 // the last release does not save these
-		x.holds(x.a)
-		give(x, x.a, x.a)
-		x.a.Stop()
-
-		if out, err := x.a.run(last, "run"); err == nil || !strings.Contains(out, "a newer Jetway has written it") {
-			t.Fatalf("the last release on stale orders: %v\n%s", err, out)
-		}
-		if out, err := x.a.command(t, "downgrade"); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
-		install(t, x.a, last)
-		x.a.restart(t)
-		x.last["trace"] = 0
-		x.await(x.a)
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -92,8 +93,9 @@ func TestStateFolder(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t, "")
-	damaged := []string{"node", "cookie.key", "moves.json", "members.json", "overrides.json", "certificates/a.test.json"}
-	for _, name := range damaged {
+	damaged := []string{"node", "cookie.key", "members.json"}
+	old := []string{"moves.json", "overrides.json", "certificates/a.test.json"}
+	for _, name := range slices.Concat(damaged, old) {
 		s.write(name, "{damaged")
 	}
 	s.start()
@@ -110,7 +112,10 @@ func TestStateFolder(t *testing.T) {
 	s.Stop()
 	s.start()
 	has(t, s.run("orders"), "d/w2", "jetway weight d/w2 0", "!d/w1")
-	has(t, s.run("health")+s.get("/api/v1/overview"), "moves.json.refused", "overrides.json.refused")
+	for _, name := range old {
+		has(t, s.get("/api/v1/overview"), name)
+		has(t, s.file(name), "{damaged")
+	}
 	s.Stop()
 
 	s.write("members.json", `{"version":999}`)
@@ -138,4 +143,17 @@ func TestUnreadableState(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// TestImportOfEmbeddedDirectory: a new tenants file gets all tenants of release 0.1.0, and gives no removed ID out again.
+func TestImportOfEmbeddedDirectory(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	f := newFolder(t, Named(t, "0.1.0").Dir)
+	f.write("loadbalancer.conf", fmt.Sprintf(`loadbalancer: {state_dir: new, admin: {address: "127.0.0.1:%d"}}
+tenants: {directory: {file: tenants.csv}, plans: {gold: {tenant_rate: 100}}}
+services: {a: {hosts: [a.test], respond: 200}}`, harness.FreePort(t)))
+	f.run("tenants import state/tenants.db")
+	has(t, f.read("tenants.csv"), "acme.com,1,true,gold\n", "jet.com,42,", "off.com,43,false", "#removed gone.com,44")
+	has(t, f.run("tenants add new.com --plan gold"), "45\n")
 }

@@ -1,12 +1,12 @@
 // Package promised guards the two promises of docs/upgrading.md.
 //
-// names.txt has all that users can name, in sections. The package that owns the names of a section
-// passes them to Names, in a test whose name begins with TestPromised. The list only grows. To add
-// the names of today:
+// names.txt has the names that the manual shows, in sections. The package that owns the names of a section passes them to
+// Names, in a test whose name begins with TestPromised. A name can go if CHANGELOG.md has its upgrade step. To add the names of
+// today:
 //
 //	UPDATE_GOLDEN=1 go test -run Promised ./...
 //
-// testdata has a folder for each release, with files that its own program wrote, see TestRecord.
+// testdata has folders for each release, with files that its own program wrote, see TestRecord and TestSamples.
 package promised
 
 import (
@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -49,7 +50,7 @@ func Listed(t testing.TB, section string) (names []string) {
 	return names
 }
 
-// Names fails the test if a name of a section is not among those of today. With JETWAY_LONG=1, it
+// Names fails the test if a name of a section is not among those of today, and has no upgrade step. With JETWAY_LONG=1, it
 // also fails if one of today is not in the list.
 func Names(t testing.TB, section string, today []string) {
 	t.Helper()
@@ -60,12 +61,34 @@ func Names(t testing.TB, section string, today []string) {
 		add(t, section, today)
 	}
 	listed := Listed(t, section)
-	for _, name := range missing(listed, today) {
-		t.Errorf("%s: %s\n\tis gone, but releases had it; bring it back, or add it as an old name to internal/compat", section, name)
+	changelog, err := os.ReadFile(path(t, "../../CHANGELOG.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range withoutStep(listed, today, string(changelog)) {
+		t.Errorf("%s: %s\n\tis gone, but the manual has shown it; bring it back, or write its upgrade step into CHANGELOG.md, "+
+			"with a part of the name in backticks that no remaining name has", section, name)
 	}
 	if added := missing(today, listed); len(added) > 0 && os.Getenv("JETWAY_LONG") == "1" {
 		t.Errorf("the section %q lacks %q; run UPDATE_GOLDEN=1 go test -run Promised ./...", section, added)
 	}
+}
+
+// withoutStep returns the listed names that are gone, unless the newest release of the changelog has a part of them in backticks
+// that no remaining name has. A value behind a colon does not count.
+func withoutStep(listed, today []string, changelog string) []string {
+	gone := missing(listed, today)
+	remaining := missing(listed, gone)
+	_, releases, _ := strings.Cut(changelog, "\n## ")
+	newest, _, _ := strings.Cut(releases, "\n## ")
+	for _, quoted := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(newest, -1) {
+		part, _, _ := strings.Cut(quoted[1], ": ")
+		has := regexp.MustCompile(`(^|[^\w-])` + regexp.QuoteMeta(part) + `($|[^\w-])`).MatchString
+		if slices.ContainsFunc(gone, has) && !slices.ContainsFunc(remaining, has) {
+			gone = slices.DeleteFunc(gone, has)
+		}
+	}
+	return gone
 }
 
 // missing returns the names that others does not have.
@@ -155,25 +178,32 @@ type Sample struct {
 	Time    time.Time // when it was written
 }
 
-// Samples returns the samples of all releases.
+// Samples returns the first sample of each release, which has sessions, gossip and scaling.
 func Samples(t testing.TB) (all []Sample) {
 	t.Helper()
-	folders, _ := filepath.Glob(path(t, "testdata/*"))
+	folders, _ := filepath.Glob(path(t, "testdata/*[0-9]"))
 	if len(folders) < 2 {
 		t.Fatalf("found only the samples %q", folders)
 	}
 	for _, folder := range folders {
-		s := Sample{Release: filepath.Base(folder), Dir: t.TempDir()}
-		err := os.CopyFS(s.Dir, os.DirFS(folder))
-		if err == nil {
-			s.Time, err = time.Parse(time.RFC3339, s.Read(t, "time"))
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, s)
+		all = append(all, copySample(t, folder))
 	}
 	return all
+}
+
+// Named returns the sample in one folder of testdata.
+func Named(t testing.TB, name string) Sample { return copySample(t, path(t, "testdata/"+name)) }
+
+func copySample(t testing.TB, folder string) Sample {
+	s := Sample{Release: filepath.Base(folder), Dir: t.TempDir()}
+	err := os.CopyFS(s.Dir, os.DirFS(folder))
+	if err == nil {
+		s.Time, err = time.Parse(time.RFC3339, s.Read(t, "time"))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
 }
 
 // Read returns a file without its last line end; empty: the release has no such file.
@@ -185,12 +215,11 @@ func (s Sample) Read(t testing.TB, name string) string {
 	return strings.TrimSuffix(string(text), "\n")
 }
 
-// Stored guards JSON files of the folder for state; pattern matches their names. T keeps its fields, and
-// what read returns has all values that a release has written. renamed has pairs of an old field and the
+// Stored guards JSON files of the folder for state; pattern matches their names.
+// What read returns has all values that a release has written. renamed has pairs of an old field and the
 // one to which read moves it.
 func Stored[T any](t *testing.T, pattern string, read func([]byte) (T, error), renamed ...string) {
 	t.Helper()
-	Names(t, "stored "+pattern, Fields("", reflect.TypeFor[T]()))
 	files, _ := filepath.Glob(path(t, "testdata/*/state/"+pattern))
 	if len(files) == 0 {
 		t.Errorf("no release has a sample of %s", pattern)

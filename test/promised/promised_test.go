@@ -19,12 +19,12 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// program is what the source of Jetway has, without internal/compat.
+// program is what the source of Jetway has.
 type program struct {
-	codes, eventCodes                   []string
-	texts                               []string // all literals
-	events, logFields, words, accessLog []string
-	tests                               string // the source of all tests that use this package
+	codes, eventCodes           []string
+	texts                       []string // all literals
+	logFields, words, accessLog []string
+	tests                       string // the source of all tests that use this package
 }
 
 func readProgram(t *testing.T) *program {
@@ -38,7 +38,7 @@ func readProgram(t *testing.T) *program {
 			p.tests += string(text)
 			return err
 		}
-		if strings.HasSuffix(file, "_test.go") || !regexp.MustCompile(`^\.\./\.\./(app|balancer|discovery|proxy|tenant|internal)/`).MatchString(file) || strings.Contains(file, "/compat/") {
+		if strings.HasSuffix(file, "_test.go") || !regexp.MustCompile(`^\.\./\.\./(app|balancer|discovery|proxy|tenant|internal)/`).MatchString(file) {
 			return nil
 		}
 		f, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
@@ -83,9 +83,6 @@ func (p *program) read(f *ast.File) {
 			}
 		case *ast.AssignStmt: // such as: e, what = log.Warn(), "member ejected"
 			if name, ok := n.Lhs[len(n.Lhs)-1].(*ast.Ident); ok && name.Name == "what" && usesLog(f) {
-				if text, ok := literal(n.Rhs[len(n.Rhs)-1]); ok && strings.Contains(text, " ") {
-					p.events = append(p.events, text)
-				}
 				if at := len(n.Lhs) - 2; at >= 0 && len(n.Rhs) == len(n.Lhs) && fmt.Sprint(n.Lhs[at]) == "code" {
 					p.addEventCode(n.Rhs[at])
 				}
@@ -106,17 +103,13 @@ func (p *program) readCall(c *ast.CallExpr, usesLog bool) {
 		return
 	}
 	first, isFirst := literal(c.Args[0])
-	last, isLast := literal(c.Args[len(c.Args)-1])
+	_, isLast := literal(c.Args[len(c.Args)-1])
 	switch f := c.Fun.(type) {
 	case *ast.Ident:
 		if f.Name == "say" && isLast && usesLog {
-			p.events = append(p.events, last)
 			p.addEventCode(c.Args[max(len(c.Args)-2, 0)])
 		}
 	case *ast.SelectorExpr:
-		if f.Sel.Name == "Msg" && isFirst && !isDebug(f.X) {
-			p.events = append(p.events, first)
-		}
 		if f.Sel.Name == "Str" && first == "code" {
 			p.addEventCode(c.Args[1])
 		}
@@ -146,25 +139,18 @@ func isDebug(x ast.Expr) (found bool) {
 // still returns found, and the names of a section that are anywhere in the source: code can move a text.
 func (p *program) still(t *testing.T, section string, found []string) []string {
 	for _, name := range Listed(t, section) {
-		if p.has(name) {
+		if slices.Contains(p.texts, name) {
 			found = append(found, name)
 		}
 	}
 	return found
 }
 
-// has reports whether the source has a text, or can make it of a word and the rest.
-func (p *program) has(text string) bool {
-	word, rest, _ := strings.Cut(text, " ")
-	return slices.Contains(p.texts, text) || slices.Contains(p.texts, word) && slices.Contains(p.texts, " "+rest)
-}
-
 // TestPromisedTexts guards the names that only the source has.
 func TestPromisedTexts(t *testing.T) {
 	p := readProgram(t)
-	Names(t, "event", p.still(t, "event", p.events))
-	Names(t, "log field", p.still(t, "log field", p.logFields))
-	Names(t, "word", p.still(t, "word", p.words))
+	Names(t, "log field", p.still(t, "log field", documented(t, p.logFields)))
+	Names(t, "word", p.still(t, "word", documented(t, p.words)))
 	Names(t, "code", p.codes)
 	Names(t, "event code", p.eventCodes)
 	Names(t, "access log", p.accessLog)
@@ -173,11 +159,41 @@ func TestPromisedTexts(t *testing.T) {
 	sections := map[string]bool{}
 	for line := range strings.Lines(string(text)) {
 		section, _, _ := strings.Cut(line, ": ")
-		sections[strings.TrimPrefix(section, "stored ")] = true
+		sections[section] = true
 	}
 	for section := range sections {
 		if !strings.Contains(p.tests, "(t, "+strconv.Quote(section)+",") {
 			t.Errorf("no promised_test.go checks the section %q", section)
 		}
 	}
+}
+
+// documented returns the words that a page of the manual has in backticks or quotation marks.
+func documented(t *testing.T, words []string) []string {
+	pages, _ := filepath.Glob("../../docs/*.md")
+	shown := map[string]bool{}
+	for _, page := range pages {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range regexp.MustCompile("[`\"]([\\w.]+)[`\"]").FindAllSubmatch(text, -1) {
+			shown[string(m[1])] = true
+		}
+	}
+	return slices.DeleteFunc(words, func(word string) bool { return !shown[word] })
+}
+
+func TestUpgradeStepLetsNameGo(t *testing.T) {
+	f := func(changelog string, want ...string) {
+		t.Helper()
+		listed := []string{"jetway", "jetway old", "jetway old --config", "jetway run --config", "jetway run --config-dir"}
+		today := []string{"jetway", "jetway run --config"}
+		if got := withoutStep(listed, today, "# Changelog\n## 2\n"+changelog); !slices.Equal(got, want) {
+			t.Errorf("%q leaves %q, want %q", changelog, got, want)
+		}
+	}
+	f("`jetway old` and `--config-dir` are gone")
+	f("`jetway old` is gone", "jetway run --config-dir")
+	f("`--config-dir` is gone; `jetway` has `--config`\n## 1\n`jetway old`", "jetway old", "jetway old --config")
 }

@@ -13,6 +13,8 @@ import (
 	"jetway/test/harness"
 )
 
+const certificateLife = 25 * 365 * 24 * time.Hour
+
 const sampleConfig = `loadbalancer:
   state_dir: state
   admin: {address: "127.0.0.1:%d"}
@@ -30,27 +32,27 @@ const sampleConfig = `loadbalancer:
   exec:
     - {name: cloud, command: [echo, '[{"id": "e1", "domain": "signed", "host": "127.0.0.1", "http": %[5]d, "weight": 3, "zone": "a", "port_mapping": {"8281": 9768}}]']}
 tenants:
-  directory: %[7]s
+  directory: {file: tenants.csv}
   plans: {gold: {tenant_rate: 100}, basic: {}}
 services:
   shop: {hosts: [shop.test], domains: {shop: {}, jet: {tenant_range: "42"}}}
   learn: {hosts: ["*.learn.test"], affinity: {mode: learn, timeout: 1h}, domains: {learn: {}}}
   signed: {hosts: ["*.signed.test"], require_signature: {public_key_file: domain.pub}, domains: {signed: {}}}
   next: {hosts: ["*.next.test"], domains: {next: {}, next2: {tenant_range: "99"}}}
-  sized: {hosts: ["*.sized.test"], domains: {sized: {autoscale: {%s: 7m, driver: {process: {command: [sleep, "240"]}}}}}}
+  sized: {hosts: ["*.sized.test"], domains: {sized: {autoscale: {scale_down_delay: 7m, driver: {process: {command: [sleep, "240"]}}}}}}
   paused: {hosts: ["*.paused.test"], domains: {paused: {autoscale: {driver: {exec: {start: ["false"], stop: ["true"]}}}}}}
 `
 
 // TestRecord makes the sample of a release with its own program. It needs three minutes, in which five
 // starts of members fail.
 //
-//	JETWAY_RECORD=1.2.0 JETWAY_BINARY=$PWD/jetway go test -run Record ./test/promised
+//	JETWAY_RECORD=1.2.0 JETWAY_BINARY=$PWD/jetway go test -run Record -parallel 8 ./test/promised
 func TestRecord(t *testing.T) {
 	release := os.Getenv("JETWAY_RECORD")
 	if release == "" {
 		t.Skip("JETWAY_RECORD is not set")
 	}
-	isFirst, dir := release == "0.1.0", t.TempDir()
+	dir := t.TempDir()
 	write := func(name, text string) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -86,15 +88,11 @@ func TestRecord(t *testing.T) {
 		}).Port
 	}
 	port, pool := harness.FreePort(t), harness.FreePort(t)
-	https, directory, delay := "", "{embedded: {}}", "calm"
-	if !isFirst {
-		secure := harness.FreePort(t)
-		ca := harness.StartPebble(t, port, secure)
-		write("ca.pem", ca.CA)
-		https = fmt.Sprintf("    - {address: \"127.0.0.1:%d\", public_port: 443, tls: {}}\n  acme: {directory: %q, ca_file: ca.pem}\n", secure, ca.Directory)
-		directory, delay = "{file: tenants.csv}", "scale_down_delay"
-	}
-	write("loadbalancer.conf", fmt.Sprintf(sampleConfig, harness.FreePort(t), port, https, pool, app("w1"), app("w2"), directory, delay))
+	secure := harness.FreePort(t)
+	ca := harness.StartPebbleWithLife(t, certificateLife, port, secure)
+	write("ca.pem", ca.CA)
+	https := fmt.Sprintf("    - {address: \"127.0.0.1:%d\", public_port: 443, tls: {}}\n  acme: {directory: %q, ca_file: ca.pem}\n", secure, ca.Directory)
+	write("loadbalancer.conf", fmt.Sprintf(sampleConfig, harness.FreePort(t), port, https, pool, app("w1"), app("w2")))
 	for _, args := range []string{"keygen gossip --out gossip.key", "keygen gossip --out rotated.key", "keygen domain --out domain.key",
 		"tenants add acme.com --plan gold", "tenants add jet.com --id 42 --plan basic", "tenants add off.com --inactive --plan basic", "tenants add gone.com --plan basic", "tenants remove gone.com"} {
 		run(args)
@@ -107,16 +105,12 @@ func TestRecord(t *testing.T) {
 	for _, args := range []string{"gossip keys install rotated.key", "gossip keys use rotated.key", "scale sized 2"} {
 		run(args)
 	}
-	if !isFirst {
-		run("move acme.com --to jet")
-		await("certificates", "valid")
-	}
-	if !isFirst && release != "0.2.0" {
-		for _, args := range []string{"tenants add cut.com --id 50 --plan basic", "tenants add held.com --plan basic", "reload", "move cut.com --to jet --cutover -- true", "tenants state cut.com suspended --service learn --status 402",
-			"tenants pause held.com", "maintenance on signed --message Soon. --allow-from 10.0.0.0/8", "release start next --to next2 --percent 10 --tenants acme.com", "weight learn/w2 7",
-			"tenants key revoke " + strings.Repeat("ab", 32)} {
-			run(args)
-		}
+	run("move acme.com --to jet")
+	await("certificates", "valid")
+	for _, args := range []string{"tenants add cut.com --id 50 --plan basic", "tenants add held.com --plan basic", "reload", "move cut.com --to jet --cutover -- true", "tenants state cut.com suspended --service learn --status 402",
+		"tenants pause held.com", "maintenance on signed --message Soon. --allow-from 10.0.0.0/8", "release start next --to next2 --percent 10 --tenants acme.com", "weight learn/w2 7",
+		"tenants key revoke " + strings.Repeat("ab", 32)} {
+		run(args)
 	}
 	await("scale -o json", `"alarm": true`)
 	run("drain shop/w1")
@@ -139,13 +133,18 @@ func TestRecord(t *testing.T) {
 		write("state/last-start", strings.ReplaceAll(string(record), dir, "/etc/jetway"))
 	}
 	write("time", time.Now().UTC().Format(time.RFC3339)+"\n")
+	keepSample(t, dir, release)
+}
+
+// keepSample copies a folder to testdata.
+func keepSample(t *testing.T, dir, name string) {
 	filepath.WalkDir(dir, func(file string, _ fs.DirEntry, _ error) error {
 		if text, _ := os.ReadFile(file); strings.Contains(string(text), os.TempDir()) {
 			t.Errorf("%s has a path of this machine", file)
 		}
 		return nil
 	})
-	if err := os.CopyFS(filepath.Join("testdata", release), os.DirFS(dir)); err != nil {
+	if err := os.CopyFS(filepath.Join("testdata", name), os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -2,7 +2,6 @@ package tenants
 
 import (
 	"database/sql"
-	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -325,23 +324,6 @@ func TestCutoverAtSites(t *testing.T) {
 	c.run(0, 0, "follows when it can", "tenants", "state", "acme", "suspended")
 	c.lbs[2].StartAgain(t)
 	c.expect(c.send(2, "GET", "/t/acme/"), 403, "tenant_suspended")
-}
-
-// TestPauseWithEarlierRelease needs the program of one in JETWAY_EARLIER. It cannot hold requests, so no pause succeeds.
-func TestPauseWithEarlierRelease(t *testing.T) {
-	earlier := os.Getenv("JETWAY_EARLIER")
-	if earlier == "" {
-		t.Skip("needs JETWAY_EARLIER")
-	}
-	for _, sites := range [][]string{{"", ""}, {"eu", "us"}} {
-		c := startCells(t, cellOptions{sites: sites, programs: []string{"", earlier}})
-		c.run(0, 1, "older version", cutoverArgs("b", "true")...)
-		c.expect(c.send(0, "GET", "/t/acme/"), 200, "a")
-		var v struct{ Notes []string }
-		if json.Unmarshal([]byte(c.run(0, 0, "", "tenants", "state", "acme", "suspended", "-o", "json")), &v); !strings.Contains(fmt.Sprint(v.Notes), "older version") {
-			t.Errorf("notes: %q", v.Notes)
-		}
-	}
 }
 
 // TestPauseAfterRestart: a member can still work on a write that only the last process knew.

@@ -213,7 +213,7 @@ type ProcessConfig struct {
 
 // workingDir returns the directory in which a program runs; empty: that of Jetway. A relative path starts at
 // the configuration, like all file names. Other programs do not run there, because their user may not have access.
-// A program that is only in Jetway's directory runs there, as in earlier releases.
+// A program that is only in Jetway's directory runs there.
 func workingDir(program, configDir string) string {
 	if filepath.IsAbs(program) || filepath.Base(program) == program {
 		return ""

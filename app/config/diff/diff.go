@@ -75,7 +75,7 @@ type Side struct {
 	cfg         *config.Config
 	List        *tenant.List
 	Files       map[string]string   // see Config.FilesOfFilters
-	Authorities map[string][]string // see Config.ClientAuthorities; an earlier release tells none
+	Authorities map[string][]string // see Config.ClientAuthorities
 	running     []balancer.Release
 	table       *balancer.Table
 	router      *balancer.Router

@@ -1,6 +1,6 @@
 # docs/kubernetes.md explains how to use this chart. Set image, and config.services or ingress.enabled.
 
-# An image of Jetway, such as registry.example.com/jetway:0.4.0
+# An image of Jetway, such as registry.example.com/jetway:0.5.0
 #image:
 
 # This is loadbalancer.conf, see docs/configuration.md. Helm adds your keys to these.

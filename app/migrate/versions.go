@@ -1,4 +1,4 @@
-package compat
+package migrate
 
 import (
 	"bytes"
@@ -19,6 +19,7 @@ import (
 // To change a format, raise its number here, write the mark, and keep reading all earlier versions.
 func storedVersions() map[string]int {
 	return map[string]int{
+		"migrated":            1,
 		"node":                1,
 		"sessions":            1,
 		"cookie.key":          1,
@@ -73,7 +74,7 @@ func CheckStored(dir string) error {
 				continue
 			}
 			path := filepath.Join(folder, file.Name())
-			if v := versionOf(path, firstLine); v > newest {
+			if v := markOf(path, firstLine); v > newest {
 				return fmt.Errorf("cannot use %q: a newer Jetway has written it in version %d, and this one reads up to version %d; "+
 					"the file is unchanged; start the newer Jetway, or move the file away to start without it", path, v, newest)
 			}
@@ -82,8 +83,8 @@ func CheckStored(dir string) error {
 	return nil
 }
 
-// versionOf returns the number in the mark of a file; 0: it has none.
-func versionOf(path string, firstLine *regexp.Regexp) (version int) {
+// markOf returns the number in the mark of a file; 0: it has none.
+func markOf(path string, firstLine *regexp.Regexp) (version int) {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return 0
 	}
