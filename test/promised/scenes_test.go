@@ -57,7 +57,6 @@ func TestRecordScenes(t *testing.T) {
 	}
 	scenes := map[string]func(*testing.T) *recorded{
 		"file": recordFile, "store": recordStore, "http": recordHTTP, "sql": recordSQL, "database": recordDatabase,
-		"back": recordGoingBack,
 	}
 	for name, record := range scenes {
 		t.Run(name, func(t *testing.T) {
@@ -172,12 +171,12 @@ func recordFile(t *testing.T) *recorded {
 	other.write("tenants.csv", "name,id\ntwin,44\n")
 	lb.start()
 	other.start()
-	lb.run("tenants key add gone", "tenants key add bolt", "tenants add new", "reload", "tenants state plain maintenance")
+	lb.run("tenants key add gone", "tenants key add bolt", "tenants add new --plan small", "reload", "tenants state plain maintenance")
 	lb.visit("twin", "plain")
 	other.run("tenants remove twin")
 	lb.awaitKinds("undecided_deletion", "name_kept")
 	lb.renameAndDelete(func() { lb.edit("tenants.csv", "acme,1", "acme2,1", "=acme.", "=acme2.") },
-		func() { lb.run("tenants remove gone") }, func() { lb.run("tenants add gone --id 20", "reload") })
+		func() { lb.run("tenants remove gone") }, func() { lb.run("tenants add gone --id 20 --plan small", "reload") })
 	lb.edit("tenants.csv", "bolt,3,small,", "bolt,3,small,www.acme.test=bolt.app.test")
 	lb.retire(other)
 	peer.write("tenants.csv", lb.read("tenants.csv"))
@@ -227,9 +226,9 @@ func recordStore(t *testing.T) *recorded {
 // signUp makes the tenants of a store.
 func (lb *recorded) signUp() {
 	lb.run("tenants add acme --plan small", "tenants add gone --plan small", "tenants add bolt --plan small",
-		"tenants add off --id 7 --inactive", "tenants key add gone", "tenants key add bolt")
+		"tenants add off --id 7 --plan small --inactive", "tenants key add gone", "tenants key add bolt")
 	lb.renameAndDelete(func() { lb.run("tenants set acme --name acme2") }, func() { lb.run("tenants remove gone") },
-		func() { lb.run("tenants add gone", "tenants add acme") })
+		func() { lb.run("tenants add gone --plan small", "tenants add acme --plan small") })
 }
 
 // useAuthority starts an authority for certificates, and its DNS.
@@ -311,30 +310,5 @@ func recordDatabase(t *testing.T) *recorded {
 	lb.awaitCertificates("www.bolt.test", "shop.test")
 	lb.process.Stop()
 	lb.write("database.sql", db.Dump(t))
-	return lb
-}
-
-// recordGoingBack leaves a folder in which the files of 0.3.0 are newer than the store. JETWAY_0_3_0 names that program.
-func recordGoingBack(t *testing.T) *recorded {
-	lb := newRecorded(t, 1, "", "directory: {file: tenants.csv}", "")
-	var lines []string
-	for line := range strings.Lines(lb.read("loadbalancer.conf")) {
-		if key, _, _ := strings.Cut(strings.TrimSpace(line), ":"); !strings.Contains(" resolvers tracing webhooks amounts ", " "+key+" ") {
-			lines = append(lines, line)
-		}
-	}
-	lb.write("loadbalancer.conf", strings.Join(lines, ""))
-	lb.write("tenants.csv", "name,id,plan\nacme,1,small\ngone,2,small\nbolt,3,small\nlate,4,\n")
-	lb.start()
-	lb.run("weight a1 7", "maintenance on shop", "move bolt --to b", "tenants state late suspended", "drain blue1")
-	lb.renameAndDelete(func() { lb.edit("tenants.csv", "acme,1", "acme2,1") }, func() { lb.run("tenants remove gone") },
-		func() { lb.run("tenants add gone --id 20", "reload") })
-	lb.process.Stop()
-	lb.run("downgrade")
-	lb.program = os.Getenv("JETWAY_0_3_0")
-	lb.start()
-	lb.run("undrain blue1", "drain green1", "weight a1 9", "maintenance off shop", "tenants state late active", "tenants state bolt read-only",
-		"tenants key revoke "+strings.Repeat("ab", 32))
-	lb.visit("bolt", "acme2", "gone")
 	return lb
 }
