@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -305,12 +304,9 @@ func TestEndOfSuspension(t *testing.T) {
 		if content, err := os.ReadFile(tenants); err != nil || got != code || bytes.Contains(content, []byte("suspended")) != (code != 0) {
 			t.Errorf("%q = %d, want %d; the file is %q; %s%v", args, got, code, content, out.String(), err)
 		}
-		if strings.Contains(out.String(), "--state is empty") != slices.Contains(args, "") {
-			t.Errorf("%q: %s", args, &out)
-		}
 	}
 	f(0, "import", more)
-	f(0, "set", "acme", "--state", "")
+	f(1, "set", "acme", "--state", "")
 	f(0, "set", "acme", "--state", "active")
 }
 

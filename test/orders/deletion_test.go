@@ -289,7 +289,7 @@ func TestDeletionReachesAll(t *testing.T) {
 	a.Stop()
 	a.must(t, "tenants remove acme")
 	a.must(t, "tenants remove state")
-	a.must(t, "tenants add acme --id 30")
+	a.must(t, "tenants add acme --plan basic --id 30")
 	a.restart(t)
 	a.expect(t, "acme", "a")
 	b.restart(t)
@@ -328,7 +328,7 @@ func TestDeletionEndsKeysOfOnePeer(t *testing.T) {
 			old := addKey()
 			b.KillAll()
 			a.must(t, "tenants remove acme")
-			a.must(t, "tenants add acme --id "+c.id)
+			a.must(t, "tenants add acme --plan basic --id "+c.id)
 			if !c.whileStopped {
 				b.restart(t)
 				f.settle()
@@ -396,7 +396,7 @@ func TestDeletionByID(t *testing.T) {
 		t.Error("a mistyped ID has ended the keys of the name")
 	}
 	b.must(t, "tenants remove acme --id 1")
-	b.must(t, "tenants add acme --id 30")
+	b.must(t, "tenants add acme --plan basic --id 30")
 	if out := b.must(t, "tenants show acme -o json"); !strings.Contains(out, `"id": 30`) {
 		t.Errorf("the new tenant is not in use: %s", out)
 	}

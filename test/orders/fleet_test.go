@@ -148,7 +148,7 @@ membership:
 tenants:
   directory: {file: tenants.csv}
   pause: {abandoned: 1s, drain: 1s}
-  plans: {small: {daily_quota: {requests: 10}}}
+  plans: {basic: {}, small: {daily_quota: {requests: 10}}}
 services:
 %s  elastic: {hosts: [elastic.test], min_app_instances: 0, max_app_instances: 1000, domains: {elastic: {}},
     autoscale: {dry_run: true, driver: {exec: {start: ["true"], stop: ["true"]}}}}

@@ -86,7 +86,7 @@ func TestLeaving(t *testing.T) {
 	}
 	ids := map[string]bool{}
 	add := func(at *balancer, name string) {
-		if id := at.must(t, "tenants add "+name); ids[id] {
+		if id := at.must(t, "tenants add --plan basic "+name); ids[id] {
 			t.Errorf("the ID %s is given twice", id)
 		} else {
 			ids[id] = true
