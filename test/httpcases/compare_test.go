@@ -30,7 +30,7 @@ func TestLikeDirect(t *testing.T) {
 services:
   grpc: {hosts: [grpc.test], member_protocol: h2, affinity: {mode: none}, health: {type: none}, domains: {grpc: {}}}
   h2: {hosts: [h2.test], member_protocol: h2, affinity: {mode: none}, health: {type: none}, domains: {h2: {}}}
-  h1: {hosts: [h1.test], health: {type: none}, domains: {h1: {}}}
+  h1: {hosts: [h1.test], affinity: {mode: none}, health: {type: none}, domains: {h1: {}}}
 membership:
   static:
     - {id: grpc, domain: grpc, host: 127.0.0.1, http: %d}
