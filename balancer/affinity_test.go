@@ -178,10 +178,12 @@ func TestSessionsAfterOwnOutage(t *testing.T) {
 
 // TestSlowMemberKeepsSessions: one long request can keep its only worker busy.
 func TestSlowMemberKeepsSessions(t *testing.T) {
-	slow := CheckResult{Err: errors.New("no response"), NoResponse: true, Slow: true, RequestSent: true, TestedFailingEndpoint: true}
+	slow := CheckResult{Err: errors.New("no response"), NoResponse: true, Slow: true, RequestSent: true,
+		TestedFailingEndpoint: true}
 	f := func(after func(w *ward, v *ListenerView, c *Check), keeps bool) {
 		t.Helper()
-		w := newWard(t, HealthConfig{Type: CheckTCP, Interval: 2 * time.Second, Timeout: time.Second, Fall: 3, Rise: 2, Failures: 5}, workers(2)...)
+		w := newWard(t, HealthConfig{Type: CheckTCP, Interval: 2 * time.Second, Timeout: time.Second,
+			Fall: 3, Rise: 2, Failures: 5}, workers(2)...)
 		cfg := w.cfg
 		cfg.Clusters, cfg.ResponseHeader = slices.Clone(cfg.Clusters), time.Minute
 		cfg.Clusters[0].Affinity.Mode = AffinityRoute

@@ -202,8 +202,9 @@ func (c *Cluster) addView(l Listener, r *Router) {
 	isAllowed := len(c.Config.Listeners) == 0 || slices.ContainsFunc(r.cfg.Listeners, func(same Listener) bool {
 		return same.PublicPort == l.PublicPort && same.TLS == l.TLS && slices.Contains(c.Config.Listeners, same.Name)
 	})
-	v := ListenerView{publicPort: l.PublicPort, tls: l.TLS, isUnmapped: true, config: c.Config, state: c.State, backups: &c.State.backups,
-		policy: policyNamed(c.Config.Balance), randomSource: r.opts.Random, outages: &r.outages, slots: make([]memberSlot, 0, len(c.Upstreams))}
+	v := ListenerView{publicPort: l.PublicPort, tls: l.TLS, isUnmapped: true, config: c.Config, state: c.State,
+		backups: &c.State.backups,
+		policy:  policyNamed(c.Config.Balance), randomSource: r.opts.Random, outages: &r.outages, slots: make([]memberSlot, 0, len(c.Upstreams))}
 	for k, u := range c.Upstreams {
 		port, tls := c.Config.PortFor(u.Member(), l, https)
 		if v.isUnmapped = v.isUnmapped && port != 0 && (port == u.Member().HTTP || port == u.Member().HTTPS); port == 0 {

@@ -7,9 +7,9 @@ import (
 	"jetway/balancer/session"
 )
 
-// A session names its member by domain and ID. A release ends when the operator moves the new members to the old domain,
-// and these are still the same servers. So both domains accept each other's sessions, for the members that only they
-// have. Both directions matter, because peers get the new configuration one after the other.
+// A session names its member by domain and ID. A release ends when the operator moves the new members to the old
+// domain, and these are still the same servers. So both domains accept each other's sessions, for the members that only
+// they have. Both directions matter, because peers get the new configuration one after the other.
 
 // formerCluster is one in which the members of a cluster can have been.
 type formerCluster struct {

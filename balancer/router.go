@@ -350,7 +350,8 @@ func (r *Router) updateUpstreamLocked(m *Member) *Upstream {
 	u := r.upstreams[key]
 	w := r.overrideOfLocked(m)
 	if u == nil {
-		u = &Upstream{loadState: &loadState{}, key: key, name: key.domain + "/" + key.id, onStateChange: r.onStateChange, checkNow: r.opts.CheckNow, outages: &r.outages,
+		u = &Upstream{loadState: &loadState{}, key: key, name: key.domain + "/" + key.id,
+			onStateChange: r.onStateChange, checkNow: r.opts.CheckNow, outages: &r.outages,
 			hash: hashString(hashString(0, m.Domain), m.ID)}
 		u.sessionMemberID, u.formerMemberID = session.MemberID(m.Domain, m.ID), r.formerMemberIDLocked(m, key)
 		u.cookieRoute = cookieRouteOf(u.sessionMemberID)

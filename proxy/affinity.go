@@ -259,7 +259,7 @@ func (a *affinity) isMoving() bool {
 //
 // After a change of the cookie's domain, a browser keeps the old cookie beside the
 // new one. So of several, the newest counts, and readJetwayCookie renews it.
-func (a *affinity) findJetwayCookie(ring *session.ClusterKeyring, suffix cookieSuffix) (value []byte, count, others int) {
+func (a *affinity) findJetwayCookie(ring *session.ClusterKeyring, end cookieSuffix) (value []byte, count, others int) {
 	issuedAt := func(value []byte) time.Time { // zero: it is not valid
 		o, _ := ring.OpenCookie(a.scratch(), a.tenantID, value)
 		return o.Issued
@@ -268,7 +268,7 @@ func (a *affinity) findJetwayCookie(ring *session.ClusterKeyring, suffix cookieS
 		if !a.config.IsJetwayCookie(name) {
 			continue
 		}
-		if a.stripCookies = true; !bytes.HasSuffix(name, suffix[:]) {
+		if a.stripCookies = true; !bytes.HasSuffix(name, end[:]) {
 			others++
 		} else if count++; count == 1 || count <= cookieLookupsMax && !issuedAt(v).Before(issuedAt(value)) {
 			value = v

@@ -52,7 +52,8 @@ func TestClientCertHeader(t *testing.T) {
 				"Jetway-Site: certificate forged00\r\n\r\n")
 			b, _ := io.ReadAll(c)
 			got, _ := url.PathUnescape(string(b))
-			if !strings.Contains(got, want) || strings.Contains(got, "forged") || shown == nil && strings.Contains(got, "Client-Cert") {
+			if !strings.Contains(got, want) || strings.Contains(got, "forged") ||
+				shown == nil && strings.Contains(got, "Client-Cert") {
 				t.Errorf("%s: %q", form, got)
 			}
 		}

@@ -136,8 +136,8 @@ func (f fault) info() (i faultInfo) {
 		unreadableSettings:   {503, "invalid_settings", "The settings of this account are invalid. Try again later.", traits{retryAfter: 60}},
 		responseChanged:      {502, "response_changed", "The server sent another response than the one that the client has begun to get.", traits{}},
 		httpsRequired:        {403, "https_required", "This host is only served over HTTPS.", traits{}},
-		accessEnded:          {403, "access_ended", "Access has ended while this request was running.", traits{byOperator: true}},
-		streamMoved:          {503, "stream_moved", "The server of this stream is out of use. Connect again.", traits{byOperator: true}},
+		accessEnded:          {403, "access_ended", "Access has ended during this request.", traits{byOperator: true}},
+		streamMoved:          {503, "stream_moved", "This stream has moved. Connect again.", traits{byOperator: true}},
 		forAdmin:             {200, "admin_api", "This host is admin.host: the admin API responds, if the request has a token.", traits{}},
 		certificateChallenge: {200, "certificate_challenge", "Jetway proves to the certificate authority that this host is yours.", traits{}},
 	}[f]
@@ -149,8 +149,8 @@ func (f fault) code() string { return f.info().code }
 // ErrorReasons returns the reason codes of the errors that can have a page of the operator.
 func ErrorReasons() (codes []string) {
 	for f := noFault + 1; f < faultCount; f++ {
-		if f.status() >= 400 && f != clientGone && f != siteCheck && f != siteRefused && f != drainTimeout && f != responseChanged && f != httpsRequired && f != internalError &&
-			f != streamMoved {
+		if f.status() >= 400 && f != clientGone && f != siteCheck && f != siteRefused && f != drainTimeout &&
+			f != responseChanged && f != httpsRequired && f != internalError && f != streamMoved {
 			codes = append(codes, f.code())
 		}
 	}

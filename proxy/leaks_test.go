@@ -36,7 +36,8 @@ func TestGuardedResponsesArePrivate(t *testing.T) {
 	f("allow_from: [127.0.0.0/8], cache: 1m", "", "", true)
 	f("cache: 1m", office, "", true)
 	f("basic_auth: {file: users}, rules: [{path_prefix: /, basic_auth: off}]", "", "", false)
-	f("rules: [{path: /b, respond: {status: 403}}, {path: /b, headers: {X-Pass: a}, respond: off}]", "", "\nX-Pass: a", true)
+	f("rules: [{path: /b, respond: {status: 403}}, {path: /b, headers: {X-Pass: a}, respond: off}]",
+		"", "\nX-Pass: a", true)
 
 	s := f("", "", "", false)
 	s.router.SetMaintenance(balancer.Maintenance{Service: "s", On: true,

@@ -224,7 +224,8 @@ func (s *Server) hasAccess(table *balancer.Table, p *permit, now int64) bool {
 	switch {
 	case is.Outcome == tenant.LookupFailed:
 		is = *was
-	case is.Outcome == tenant.Inactive, is.Outcome == tenant.Unknown && was.Outcome == tenant.Known && tenants.HasDirectory():
+	case is.Outcome == tenant.Inactive,
+		is.Outcome == tenant.Unknown && was.Outcome == tenant.Known && tenants.HasDirectory():
 		return false
 	}
 	if hasName := name == string(was.Name()); hasName && tenants.IsPast(was) || !hasName && is.Who() != was.Who() {

@@ -15,8 +15,8 @@ import (
 	"jetway/test/harness"
 )
 
-const streaming = `app: {hosts: [app.test, "*.app.test"], affinity: {drain: 50ms}, domains: {web: {}, new: {tenant_range: none}},
-	rules: [{path: /billing, open_when: [suspended]}]}`
+const streaming = `app: {hosts: [app.test, "*.app.test"], affinity: {drain: 50ms},
+	domains: {web: {}, new: {tenant_range: none}}, rules: [{path: /billing, open_when: [suspended]}]}`
 
 // endless echoes on a WebSocket, and sends what it has got there to closed. Other requests get the first part of a
 // response with the type that they accept, and the rest when more has a value.
@@ -156,7 +156,8 @@ func TestEndOfAccessEndsResponses(t *testing.T) {
 	}
 	write, poll := begin("POST acme.app.test/\n\na"), begin("GET acme.app.test/")
 	upload := begin("POST acme.app.test/\nContent-Length: 1000000")
-	events, answer := begin("GET acme.app.test/\nAccept: text/event-stream"), begin("POST acme.app.test/\nAccept: text/event-stream")
+	events := begin("GET acme.app.test/\nAccept: text/event-stream")
+	answer := begin("POST acme.app.test/\nAccept: text/event-stream")
 	download, other := begin("GET acme.app.test/\nAccept: text/csv"), begin("GET bolt.app.test/\nAccept: text/csv")
 	harness.Eventually(t, "all run", func() bool { return s.TenantLoad("acme", 1, "", false).InFlight == 6 })
 	s.suspend()

@@ -25,7 +25,8 @@ func startSite(t *testing.T, name, key string, ring *session.Keyring, change fun
 
 func startSiteWith(t *testing.T, name, key string, ring *session.Keyring, amounts []string, change func(*balancer.Config), others ...string) *testProxy {
 	t.Helper()
-	a := balancer.Affinity{Mode: balancer.AffinityCookie, Keyring: ring.ForCluster("d/worker").ForSite(name), Timeout: time.Hour}
+	a := balancer.Affinity{Mode: balancer.AffinityCookie, Keyring: ring.ForCluster("d/worker").ForSite(name),
+		Timeout: time.Hour}
 	a.Cookie.Name, a.Cookie.Path, a.Cookie.SameSite = "JETWAY", "/", "Lax"
 	c := testRouting(t, balancer.ClusterConfig{Affinity: a})
 	if change != nil {

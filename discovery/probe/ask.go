@@ -35,8 +35,8 @@ const (
 	restTimeout = 100 * time.Millisecond
 )
 
-// probeAll is probe for a member with several ports. If requests may fail at another one than that of the check, it then
-// also tries theirs.
+// probeAll is probe for a member with several ports. If requests may fail at another one than that of the check, it
+// then also tries theirs.
 func (p *Prober) probeAll(ctx context.Context, j *job, t *balancer.CheckTarget, sendRequest bool) (balancer.CheckResult, bool) {
 	own, usual := *t, *t
 	own.Endpoint = cmp.Or(t.Separate, t.Endpoint)
@@ -61,8 +61,8 @@ func (p *Prober) probeAll(ctx context.Context, j *job, t *balancer.CheckTarget, 
 func (p *Prober) probe(ctx context.Context, j *job, t *balancer.CheckTarget, sendRequest bool) (_ balancer.CheckResult, ran bool) {
 	path := cmp.Or(t.Health.Path, "/")
 	r, ran := p.probeWith(ctx, j, t, sendRequest, "HEAD "+path)
-	// Some healthy servers hang up: Python's websockets on all but GET, and nginx with "return 444" on all that it can parse.
-	// Only they get OPTIONS *, on which applications such as Next.js fail.
+	// Some healthy servers hang up: Python's websockets on all but GET, and nginx with "return 444" on all that it
+	// can parse. Only they get OPTIONS *, on which applications such as Next.js fail.
 	for _, request := range [...]string{"GET " + path, "OPTIONS *"} {
 		if !takesAnyResponse(t) || !sendRequest || !ran || r.Err == nil || r.NoResponse ||
 			!r.HungUp && !t.Endpoint.TLS && !t.Endpoint.HTTP2 { // these send bytes before they hang up

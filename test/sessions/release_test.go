@@ -86,7 +86,8 @@ services: {app: {hosts: ["*"], members: [%s], health: {type: none, slow_start: 0
 	order("finish", "")
 	for user := range users {
 		jar, _ := cookiejar.New(nil)
-		users[user] = &http.Client{Jar: jar, Timeout: harness.ClientTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+		users[user] = &http.Client{Jar: jar, Timeout: harness.ClientTimeout,
+			Transport: &http.Transport{DisableKeepAlives: true}}
 		homes[user] = get(user, "/login")
 	}
 	reload(conf(next, ""))

@@ -26,7 +26,8 @@ func TestOrdersCloseWebSocketsAtPeer(t *testing.T) {
 		b.mustRun(t, "tenants", "add", name)
 		key := b.must(t, "POST", "/tenants/"+name+"/keys", "{}")
 		c := harness.Dial(t, peer.HTTP)
-		c.Send("GET / HTTP/1.1\r\nHost: " + name + ".app.test\r\nX-Api-Key: " + key.Key + "\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\n")
+		c.Send("GET / HTTP/1.1\r\nHost: " + name + ".app.test\r\nX-Api-Key: " + key.Key +
+			"\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\n")
 		c.Conn.SetReadDeadline(time.Now().Add(3 * harness.ClientTimeout))
 		head := make([]byte, len("HTTP/1.1 101"))
 		io.ReadFull(c.Conn, head)
