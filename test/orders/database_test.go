@@ -14,7 +14,7 @@ func TestRandomFaultsWithDatabase(t *testing.T) {
 	playStorms(t, 1, func(f *fleet, seed uint64) {
 		f.primary = harness.StartPostgres(f.t)
 		f.standby = f.primary.StartStandby(f.t)
-		f.all[len(f.all)-1].isUnlisted = seed%3 == 1
+		f.all[len(f.all)-1].Unlisted = seed%3 == 1
 	})
 }
 

@@ -136,12 +136,14 @@ func TestDeletion(t *testing.T) {
 				}
 				c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\n%s\r\nContent-Length: %d\r\n\r\n%s", header, len(body), body))
 			})
-			b := &balancer{name: "lb1", http: harness.Loopback(harness.FreePort(t))}
+			b := newFleet(t, "").all[0]
 			options := []harness.Option{harness.Unready()}
 			for name, content := range d.files {
 				options = append(options, harness.WithFile(name, content))
 			}
-			b.Jetway = harness.Start(t, fmt.Sprintf(`loadbalancer: {name: lb1, admin: {address: %[5]q}, listeners: [{address: %[1]q}], apply_large_changes: true, tracing: {endpoint: "http://%[1]s", sample: 0%%}}
+			b.Start(fmt.Sprintf(`loadbalancer:
+  apply_large_changes: true
+  tracing: {endpoint: "http://%s", sample: 0%%}
 membership: {static: [{id: a1, domain: a, host: 127.0.0.1, http: %[2]d}, {id: a2, domain: a, host: 127.0.0.1, http: %s}, {id: b1, domain: b, host: 127.0.0.1, http: %[2]d}]}
 tenants:
   directory: {max_shrink: 100%%, %[4]s}
@@ -151,8 +153,9 @@ tenants:
 services:
   defaults: {credential: optional}
   app: {hosts: ["*.app.test"], cache: true, health: {type: none}, affinity: {mode: learn}, domains: {a: {}, b: {tenant_range: none}}}
-`, b.http, member.Port, harness.StartRelay(t, harness.Loopback(member.Port)).Addr[len("127.0.0.1:"):], d.config, harness.Loopback(harness.FreePort(t))), options...)
-			if b.awaitReady(t); d.fill != nil {
+`, b.HTTP, member.Port, harness.StartRelay(t, harness.Loopback(member.Port)).Addr[len("127.0.0.1:"):],
+				d.config), options...)
+			if b.AwaitReady(); d.fill != nil {
 				d.fill(b)
 			}
 			expect := func(what, got, want string) {
@@ -237,12 +240,12 @@ func TestDeletionOfFormerName(t *testing.T) {
 			member := harness.StartMember(t, "a", func(c *harness.MemberConn, _ *harness.Request) {
 				c.Send("HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\na")
 			})
-			b := &balancer{name: "lb1", http: harness.Loopback(harness.FreePort(t))}
-			b.Jetway = harness.Start(t, fmt.Sprintf(`loadbalancer: {name: lb1, admin: {address: %q}, listeners: [{address: %q}]}
+			b := newFleet(t, "").all[0]
+			b.Start(fmt.Sprintf(`
 tenants: {directory: {timeout: 5s, http: {url: "%s/{tenant}"}}, identify: [{host: "{tenant}.app.test"}], plans: {requests: {}, orders: {}, quota: {monthly_quota: {requests: 9}}}}
 services: {app: {hosts: ["*.app.test"], health: {type: none}, members: [%q]}}
-`, harness.Loopback(harness.FreePort(t)), b.http, s.URL, harness.Loopback(member.Port)), harness.Unready())
-			b.awaitReady(t)
+`, s.URL, harness.Loopback(member.Port)), harness.Unready())
+			b.AwaitReady()
 			name.Store("/acme")
 			b.expect(t, "acme", "a")
 			name.Store("/apex")
@@ -295,12 +298,12 @@ func TestDeletionReachesAll(t *testing.T) {
 	b.restart(t)
 	f.settle()
 	for _, lb := range f.all {
-		harness.Eventually(t, lb.name+" has only the orders of the others", func() bool {
+		harness.Eventually(t, lb.Name+" has only the orders of the others", func() bool {
 			out := lb.api("GET", "/orders").text
 			return !strings.Contains(out, `"acme"`) && !strings.Contains(out, `"tenant": "state"`) && strings.Contains(out, `"moved"`)
 		})
 		if got := lb.request("GET", "acme.app.test", "/", key(1)); got != "401" {
-			t.Errorf("at %s, the old key gets %s", lb.name, got)
+			t.Errorf("at %s, the old key gets %s", lb.Name, got)
 		}
 	}
 	far.expect(t, "local", "403")

@@ -54,7 +54,7 @@ func (x *table) giveAll(at *balancer, lacking ...string) {
 			continue
 		}
 		if x.last[k.name]++; r.status != 200 || !slices.Equal(r.Lacking, lacking) || len(lacking) > 0 && !strings.Contains(r.text, `"notes"`) {
-			x.t.Errorf("%s at %s, without %s: %d %s", k.name, at.name, lacking, r.status, r.text)
+			x.t.Errorf("%s at %s, without %s: %d %s", k.name, at.Name, lacking, r.status, r.text)
 		}
 	}
 	if id := at.newID(fmt.Sprint("new", len(x.ids))); id != 0 && slices.Contains(x.ids, id) || id == 0 && len(lacking) == 0 {
@@ -74,7 +74,9 @@ func (x *table) useQuota(at *balancer) (awaitSaved func(*balancer)) {
 		}
 	}
 	return func(b *balancer) {
-		harness.Eventually(x.t, b.name+" has saved the quota of "+name, func() bool { return spentIn(b, name, tenant.ID(30+len(x.usedUp))) == 10 })
+		harness.Eventually(x.t, b.Name+" has saved the quota of "+name, func() bool {
+			return spentIn(b, name, tenant.ID(30+len(x.usedUp))) == 10
+		})
 		x.usedUp = append(x.usedUp, name)
 	}
 }
@@ -96,7 +98,7 @@ func (x *table) differences(b *balancer) error {
 		}
 	}
 	if len(wrong) > 0 {
-		return fmt.Errorf("at %s: %s", b.name, strings.Join(wrong, "; "))
+		return fmt.Errorf("at %s: %s", b.Name, strings.Join(wrong, "; "))
 	}
 	return nil
 }
@@ -150,7 +152,7 @@ func TestFullDisk(t *testing.T) {
 	x := newTable(t)
 	for _, at := range x.all {
 		x.b.fillDisk(t, true)
-		x.giveAll(at, x.b.name)
+		x.giveAll(at, x.b.Name)
 		x.holds(x.a, x.b)
 		x.useQuota(x.b)(x.a)
 		if out, _ := x.b.command(t, "status"); !strings.Contains(out, "cannot save orders") {
@@ -171,7 +173,7 @@ func TestPeerAway(t *testing.T) {
 	x := newTable(t)
 	for range 2 {
 		x.b.KillAll()
-		x.giveAll(x.a, x.b.name)
+		x.giveAll(x.a, x.b.Name)
 		awaitQuota := x.useQuota(x.a)
 		x.holds(x.a)
 		x.b.restart(t)
@@ -193,7 +195,7 @@ func TestPeerReturnsLate(t *testing.T) {
 	}
 	x.useQuota(x.b)(x.a)
 	x.cut(harness.Closed, x.a, x.b)
-	x.giveAll(x.a, x.b.name)
+	x.giveAll(x.a, x.b.Name)
 	x.ids = append(x.ids, x.b.newID("other"))
 	if n := len(x.ids); x.ids[n-1] != 0 && x.ids[n-1] == x.ids[n-2] {
 		t.Errorf("both sides gave out one ID: %v", x.ids)

@@ -1,15 +1,10 @@
 package orders
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -26,10 +21,10 @@ func TestMain(m *testing.M) { harness.Main(m) }
 type fleet struct {
 	t                testing.TB
 	all              []*balancer
-	relays           map[[2]*balancer][]*harness.Relay // by who dials whom
-	moreTenants      string                            // lines of the tenants file
-	page             atomic.Int64                      // the content of /cached
-	primary, standby *harness.Database                 // nil: there is no database
+	nodes            *harness.Fleet
+	moreTenants      string            // lines of the tenants file
+	page             atomic.Int64      // the content of /cached
+	primary, standby *harness.Database // nil: there is no database
 
 	mu       sync.Mutex
 	arrivals []arrival
@@ -42,12 +37,9 @@ type arrival struct {
 }
 
 type balancer struct {
-	*harness.Jetway
-	name, site       string
-	http, peer, link string // addresses
-	isUnlisted       bool   // no configuration names it, as with a pod
-	program          string // which a test can replace
-	toDatabase       []*harness.Relay
+	*harness.Node
+	program    string // which a test can replace
+	toDatabase []*harness.Relay
 }
 
 const keyCount = 300
@@ -58,10 +50,12 @@ func hashOfKey(n int) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(key
 
 // newFleet configures a load balancer for each site in the list. It does not start them.
 func newFleet(t testing.TB, sites ...string) *fleet {
-	f := &fleet{t: t, relays: map[[2]*balancer][]*harness.Relay{}}
-	address := func() string { return harness.Loopback(harness.FreePort(t)) }
-	for i, site := range sites {
-		f.all = append(f.all, &balancer{name: fmt.Sprint("lb", i+1), site: site, http: address(), peer: address(), link: address(), program: harness.Binary(t)})
+	if sites[0] == sites[len(sites)-1] { // one site needs no name
+		sites = make([]string, len(sites))
+	}
+	f := &fleet{t: t, nodes: harness.NewFleet(t, sites...).WithRelays()}
+	for _, n := range f.nodes.Nodes {
+		f.all = append(f.all, &balancer{Node: n})
 	}
 	return f
 }
@@ -100,48 +94,23 @@ func (f *fleet) start() *fleet {
 		}
 	}
 	for _, b := range f.all {
-		b.Jetway = harness.Start(t, f.config(b, members), harness.WithProgram(b.program), harness.Unready(), harness.WithFile("tenants.csv", tenants), harness.WithFile("api-keys.csv", keys),
-			harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"), harness.WithFile("site.key", "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=\n"))
+		b.Start(f.config(b, members), harness.WithProgram(b.program), harness.Unready(),
+			harness.WithFile("tenants.csv", tenants), harness.WithFile("api-keys.csv", keys))
 	}
 	f.settle()
 	return f
 }
 
 func (f *fleet) config(b *balancer, members []string) string {
-	var peers []string
-	links := map[string][]string{b.site: {fmt.Sprintf("%q", b.link)}}
-	for _, other := range f.others(b) {
-		through := func(address string) string {
-			r := harness.StartRelay(f.t, address)
-			f.relays[[2]*balancer{b, other}] = append(f.relays[[2]*balancer{b, other}], r)
-			return fmt.Sprintf("%q", r.Addr)
-		}
-		if links[other.site] = append(links[other.site], through(other.link)); other.site == b.site && !other.isUnlisted {
-			peers = append(peers, through(other.peer))
-		}
-	}
-	sites, standby := "", ""
-	if len(links) > 1 {
-		sites = fmt.Sprintf("site: %s\n  site_link: {listen: %q, key_file: site.key}\n  sites:", b.site, b.link)
-		for site, list := range links {
-			sites += fmt.Sprintf("\n    %s: {balancers: [%s]}", site, strings.Join(list, ", "))
-		}
-	}
-	if len(f.home()) > 1 && b.site == f.all[0].site {
-		standby = fmt.Sprintf("standby: {listen: %q, key_file: peer.key, peers: [%s]}", b.peer, strings.Join(peers, ", "))
-	}
 	services := ""
 	for _, s := range [][2]string{{"app", ""}, {"shop", "shop"}, {"rel", "rel"}} {
 		services += fmt.Sprintf("  %s: {hosts: [\"*.%[1]s.test\"], cache: true, health: {type: none, slow_start: 0s}, identify: [{api_key: {header: X-Api-Key}}, {host: \"{tenant}.%[1]s.test\"}],\n"+
 			"    credential: optional, domains: {%[2]sa: {}, %[2]sb: {tenant_range: none}, %[2]sc: {tenant_range: none}}}\n", s[0], s[1])
 	}
 	return fmt.Sprintf(`loadbalancer:
-  name: %s
-  listeners: [{address: %q}]
   timeouts: {drain: 2s}
   apply_large_changes: true
-  tracing: {endpoint: "http://%[2]s", sample: 0%%}
-  %s
+  tracing: {endpoint: "http://@HTTP", sample: 0%%}
 membership:
   static: [%s]
 %s
@@ -152,7 +121,7 @@ tenants:
 services:
 %s  elastic: {hosts: [elastic.test], min_app_instances: 0, max_app_instances: 1000, domains: {elastic: {}},
     autoscale: {dry_run: true, driver: {exec: {start: ["true"], stop: ["true"]}}}}
-`, b.name, b.http, sites, strings.Join(members, ", "), standby+"\n"+f.storeLine(b), services)
+`, strings.Join(members, ", "), f.storeLine(b), services)
 }
 
 func (f *fleet) others(b *balancer) []*balancer {
@@ -161,29 +130,19 @@ func (f *fleet) others(b *balancer) []*balancer {
 
 // home returns those of the first site.
 func (f *fleet) home() []*balancer {
-	return slices.DeleteFunc(slices.Clone(f.all), func(b *balancer) bool { return b.site != f.all[0].site })
-}
-
-// link sets the state of the connections that from dials.
-func (f *fleet) link(state harness.Link, from *balancer, to ...*balancer) {
-	for _, other := range to {
-		for _, r := range f.relays[[2]*balancer{from, other}] {
-			r.Set(state)
-		}
-	}
+	return slices.DeleteFunc(slices.Clone(f.all), func(b *balancer) bool { return b.Site != f.all[0].Site })
 }
 
 // cut sets the state of all connections between b and these.
 func (f *fleet) cut(state harness.Link, b *balancer, others ...*balancer) {
 	for _, other := range others {
-		f.link(state, b, other)
-		f.link(state, other, b)
+		b.Cut(state, other.Node)
 	}
 }
 
 func (f *fleet) heal() {
+	f.nodes.Mend()
 	for _, b := range f.all {
-		f.link(harness.Open, b, f.others(b)...)
 		b.linkDatabase(harness.Open)
 	}
 }
@@ -192,7 +151,7 @@ func (f *fleet) heal() {
 func (f *fleet) settle() {
 	f.t.Helper()
 	for _, b := range slices.Concat(f.all, f.all) {
-		harness.EventuallyNil(f.t, "an order of "+b.name+" reaches all", func() error {
+		harness.EventuallyNil(f.t, "an order of "+b.Name+" reaches all", func() error {
 			if r := b.post("/cache/purge?prefix=/nothing"); !r.isConfirmed() || len(r.Notes) > 0 {
 				return fmt.Errorf("%d %s", r.status, r.text)
 			}
@@ -226,35 +185,21 @@ func (r result) err() error {
 func (b *balancer) api(method, path string) result { return b.admin(method, "/api/v1"+path) }
 
 func (b *balancer) admin(method, path string) (r result) {
-	req, _ := http.NewRequest(method, "http://jetway"+path, nil)
-	r.status, r.text = exchange(b.Operator(), req)
+	r.status, r.text = b.Call(method, path, "")
 	json.Unmarshal([]byte(r.text), &r) // an error has neither
 	return r
 }
 
 func (b *balancer) post(path string) result { return b.api("POST", path) }
 
-func exchange(client *http.Client, req *http.Request) (status int, body string) {
-	req.Close = true
-	res, err := client.Do(req)
-	if err != nil {
-		return 0, err.Error()
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil {
-		return 0, err.Error()
-	}
-	return res.StatusCode, string(text)
-}
-
 // request returns the body, which is the domain of the member; else the status; empty: there was no response.
 func (b *balancer) request(method, host, path, key string) string {
-	req, _ := http.NewRequest(method, "http://"+b.http+path, nil)
+	req, _ := http.NewRequest(method, "http://"+b.HTTP+path, nil)
 	if req.Host = host; key != "" {
 		req.Header.Set("X-Api-Key", key)
 	}
-	switch status, body := exchange(&http.Client{Timeout: 10 * time.Second}, req); status {
+	req.Close = true
+	switch status, body := harness.Exchange(&http.Client{Timeout: 10 * time.Second}, req); status {
 	case 0:
 		return ""
 	case 200:
@@ -272,31 +217,15 @@ func (b *balancer) getWithKey(name string) string {
 }
 
 // command runs jetway in the folder of the load balancer.
-func (b *balancer) command(t testing.TB, args ...string) (output string, err error) {
-	return b.run(harness.Binary(t), args...)
-}
+func (b *balancer) command(t testing.TB, args ...string) (string, error) { return b.Run(t, args...) }
 
-func (b *balancer) run(program string, args ...string) (output string, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), harness.ClientTimeout)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Dir, cmd.Env = b.Dir, append(os.Environ(), "STATE_DIRECTORY="+filepath.Dir(b.state()), "RUNTIME_DIRECTORY="+b.RuntimeDir)
-	out, err := harness.Output(cmd)
-	return string(out), err
-}
-
-func (b *balancer) state() string { return filepath.Join(b.Dir, "state", b.name) }
+func (b *balancer) state() string { return b.StateDir(b.Name) }
 
 // restart starts one that has ended, and waits until it serves.
 func (b *balancer) restart(t testing.TB) {
 	t.Helper()
 	b.StartAgain(t)
-	b.awaitReady(t)
-}
-
-func (b *balancer) awaitReady(t testing.TB) {
-	t.Helper()
-	harness.Eventually(t, b.name+" is ready", func() bool { return b.admin("GET", "/ready").status == 200 })
+	b.AwaitReady()
 }
 
 // upgrade upgrades in place, and waits for the end of the old process. The first one stays, as the parent of the others.

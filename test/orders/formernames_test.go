@@ -70,7 +70,7 @@ func (r *renamed) expect(t *testing.T, want string) {
 	for _, b := range r.all {
 		got := strings.Join([]string{b.request("GET", "api.test", "/", "secret"), b.get("shop.acme.test"), b.get("acme.app.test")}, " ")
 		if got != want {
-			t.Errorf("the key, the own host and the former name get %q at %s, want %q", got, b.name, want)
+			t.Errorf("the key, the own host and the former name get %q at %s, want %q", got, b.Name, want)
 		}
 	}
 }
@@ -336,7 +336,7 @@ func TestDeletionSparesEarlierTenantOfName(t *testing.T) {
 			}
 			for _, b := range r.all {
 				if out := b.must(t, "tenants remove acme -o json"); strings.Contains(out, `"id"`) || !strings.Contains(out, "acme --id 7") {
-					t.Errorf("a repeat at %s: %s", b.name, out)
+					t.Errorf("a repeat at %s: %s", b.Name, out)
 				}
 			}
 			a.expect(t, "apex", "403")

@@ -128,13 +128,13 @@ func (h *history) order(k kind, n int, b *balancer, reach []*balancer) {
 	o := given{span: span{at: b, from: h.now()}, number: n}
 	r := k.give(b, n)
 	o.until, o.isInDatabase = h.now(), h.hasDatabase && r.status == 200 && !r.NotInDatabase
-	h.say("%s %s %d, to be %s, sent %.3f: %d %s", b.name, k.name, n, k.effect(n), o.from.Seconds(), r.status, brief(r))
+	h.say("%s %s %d, to be %s, sent %.3f: %d %s", b.Name, k.name, n, k.effect(n), o.from.Seconds(), r.status, brief(r))
 	if r.isRefused() {
 		return
 	}
 	byName := !slices.ContainsFunc(r.Lacking, func(name string) bool { return !strings.HasPrefix(name, "lb") }) // else it was never reached
 	for _, other := range reach {
-		if r.status == 200 && !slices.Contains(r.Lacking, other.name) && (byName || other == b) {
+		if r.status == 200 && !slices.Contains(r.Lacking, other.Name) && (byName || other == b) {
 			o.savers = append(o.savers, other)
 		}
 	}
@@ -213,7 +213,7 @@ func (h *history) judge(f *fleet, sum *tally) {
 			for _, s := range sights {
 				seen = append(seen, fmt.Sprintf("%.3f %s", s.from.Seconds(), s.effect))
 			}
-			f.t.Errorf("%s at %s: an order was lost, late or undone: %s", v.kind, v.at.name, strings.Join(seen, ", "))
+			f.t.Errorf("%s at %s: an order was lost, late or undone: %s", v.kind, v.at.Name, strings.Join(seen, ", "))
 		} else if len(sights) < len(all) && !porcupine.CheckOperations(latest, h.operations(v, all)) {
 			sum.add("apart: kinds that were stale without a folder", 1)
 		}
@@ -230,7 +230,8 @@ func (h *history) judge(f *fleet, sum *tally) {
 		if first := pair[0]; slices.ContainsFunc(h.losses, func(l span) bool { return l.at == first.at && first.from <= l.until && l.from <= pair[1].until }) || h.isBlind(pair[1]) {
 			sum.add("apart: IDs given again after a lost folder", 1)
 		} else {
-			f.t.Errorf("one ID was given by %s at %v and by %s at %v", first.at.name, first.from, pair[1].at.name, pair[1].from)
+			f.t.Errorf("one ID was given by %s at %v and by %s at %v",
+				first.at.Name, first.from, pair[1].at.Name, pair[1].from)
 		}
 	}
 	h.judgeCutovers(f, sum)
@@ -250,7 +251,7 @@ func (h *history) judgeCutovers(f *fleet, sum *tally) {
 		sent, _ := strconv.ParseInt(parts[3], 10, 64)
 		at, owners := a.at.Sub(h.began), h.owners[parts[1]]
 		now := owners[slices.IndexFunc(append(slices.Clone(owners), owner{since: never}), func(o owner) bool { return o.since > at })-1]
-		switch b := f.all[slices.IndexFunc(f.all, func(b *balancer) bool { return b.name == parts[2] })]; {
+		switch b := f.all[slices.IndexFunc(f.all, func(b *balancer) bool { return b.Name == parts[2] })]; {
 		case now.domain == a.domain:
 			sum.add("writes in the right domain", 1)
 		case h.isBlind(span{b, time.Duration(sent), at}):

@@ -34,11 +34,11 @@ func TestLastRelease(t *testing.T) {
 	give := func(x *table, at *balancer, all ...*balancer) {
 		x.t.Helper()
 		for _, k := range kinds() {
-			if k.oneSite && x.a.site != x.b.site {
+			if k.oneSite && x.a.Site != x.b.Site {
 				continue
 			}
 			x.last[k.name]++
-			harness.EventuallyNil(x.t, k.name+" at "+at.name, func() error { return k.give(at, x.last[k.name]).err() })
+			harness.EventuallyNil(x.t, k.name+" at "+at.Name, func() error { return k.give(at, x.last[k.name]).err() })
 		}
 		x.page.Add(1)
 		if err := at.post("/cache/purge?all=true").err(); err != nil {

@@ -14,7 +14,7 @@ import (
 func startPair(t *testing.T) (f *fleet, a, b *balancer) {
 	t.Parallel()
 	f = newFleet(t, "eu", "eu")
-	f.moreTenants, f.all[1].isUnlisted = "bolt,20,small\n", true
+	f.moreTenants, f.all[1].Unlisted = "bolt,20,small\n", true
 	f.start()
 	return f, f.all[0], f.all[1]
 }
@@ -43,7 +43,7 @@ func (b *balancer) edit(t *testing.T, file, old, next string) {
 func (b *balancer) expect(t *testing.T, tenant, want string) {
 	t.Helper()
 	if got := b.get(tenant + ".app.test"); got != want {
-		t.Errorf("%s at %s gets %q, want %q", tenant, b.name, got, want)
+		t.Errorf("%s at %s gets %q, want %q", tenant, b.Name, got, want)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestLeaving(t *testing.T) {
 		}
 	}
 	for _, lb := range f.all {
-		harness.Eventually(t, lb.name+" has a digit", func() bool { return digitsIn(lb) == 2 })
+		harness.Eventually(t, lb.Name+" has a digit", func() bool { return digitsIn(lb) == 2 })
 	}
 	b.Stop()
 	if out := a.must(t, "peers forget lb2"); !strings.Contains(out, "bills now lack") || strings.Contains(out, "still need it") {

@@ -128,7 +128,7 @@ func (s *storm) end(b *balancer, inOrder bool) {
 	s.noteUnsteady(b)
 	if inOrder {
 		syscall.Kill(b.Current(), syscall.SIGTERM)
-		harness.Eventually(s.t, b.name+" stops", func() bool { return !harness.Running(b.Current()) })
+		harness.Eventually(s.t, b.Name+" stops", func() bool { return !harness.Running(b.Current()) })
 	}
 	b.KillAll()
 }
@@ -138,7 +138,7 @@ func (s *storm) back(all ...*balancer) {
 		b.StartAgain(s.t)
 	}
 	for _, b := range all {
-		b.awaitReady(s.t)
+		b.AwaitReady()
 		s.noteSteady(b)
 	}
 }
@@ -171,7 +171,12 @@ func (s *storm) disturb(r *rand.Rand) {
 	faults := []fault{
 		{"isolate", func() { s.cut(link, b, s.others(b)...); wait() }},
 		{"cut a pair", func() { s.cut(link, b, other); wait() }},
-		{"let one side dial", func() { s.cut(harness.Closed, b, other); s.heal(); s.link(harness.NoNew, b, other); wait() }},
+		{"let one side dial", func() {
+			s.cut(harness.Closed, b, other)
+			s.heal()
+			b.CutOutgoing(harness.NoNew, other.Node)
+			wait()
+		}},
 		{"freeze", func() {
 			syscall.Kill(b.Current(), syscall.SIGSTOP)
 			wait()
@@ -221,7 +226,7 @@ func (s *storm) disturb(r *rand.Rand) {
 		}
 	}
 	fault := pick(r, faults)
-	s.say("%s: %s, other %s, link %d", fault.name, b.name, other.name, link)
+	s.say("%s: %s, other %s, link %d", fault.name, b.Name, other.Name, link)
 	s.tally.add("faults", 1)
 	if s.hasDatabase {
 		s.tally.add("fault: "+fault.name, 1)
@@ -263,7 +268,7 @@ func (s *storm) watch(r *rand.Rand, b *balancer) {
 		}
 		if tenant := pick(r, []string{"cut1", "cut2"}); n%4 == 0 {
 			requests.Go(func() {
-				b.request("POST", tenant+".app.test", fmt.Sprintf("/%s/%s/%d", tenant, b.name, time.Since(s.began)), "")
+				b.request("POST", tenant+".app.test", fmt.Sprintf("/%s/%s/%d", tenant, b.Name, time.Since(s.began)), "")
 			})
 		}
 	}
@@ -281,7 +286,7 @@ func (s *storm) cutOver(r *rand.Rand, tenant string) {
 			isOver := s.isOver()
 			result := b.post("/tenants/" + tenant + path)
 			sitesDiffer = isOver && strings.Contains(result.text, "because for *.rel.test") // by a release that nobody will end
-			if s.say("%s %s%s: %d %s", b.name, tenant, path, result.status, brief(result)); result.isConfirmed() {
+			if s.say("%s %s%s: %d %s", b.Name, tenant, path, result.status, brief(result)); result.isConfirmed() {
 				return
 			}
 			if strings.Contains(result.text, "begin the cutover again") { // only a lost folder knew that it was quiet
@@ -298,7 +303,7 @@ func (s *storm) cutOver(r *rand.Rand, tenant string) {
 		to := pick(r, slices.DeleteFunc([]string{"a", "b", "c"}, func(d string) bool { return d == at }))
 		begin := fmt.Sprintf("/tenants/%s/cutover?service=app&to=%s&id=%s", tenant, to, id)
 		result := b.post(begin)
-		if s.say("%s %s cutover to %s: %d %s", b.name, tenant, to, result.status, brief(result)); result.status == 200 {
+		if s.say("%s %s cutover to %s: %d %s", b.Name, tenant, to, result.status, brief(result)); result.status == 200 {
 			s.noteOwner(tenant, "")
 			s.rest(r, 1500*time.Millisecond)
 			if r.IntN(3) > 0 {

@@ -1,9 +1,7 @@
 package orders
 
 import (
-	"bytes"
 	"encoding/json"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,9 +13,7 @@ import (
 // applyStep sends a step of "jetway apply", and returns the ID in its response.
 func (b *balancer) applyStep(step, field, value string) (id string, r result) {
 	body, _ := json.Marshal(map[string]string{field: value})
-	req, _ := http.NewRequest("POST", "http://jetway/api/v1/config/"+step, bytes.NewReader(body))
-	req.Header.Set("Content-Type", "application/json")
-	r.status, r.text = exchange(b.Operator(), req)
+	r.status, r.text = b.Call("POST", "/api/v1/config/"+step, string(body), "Content-Type", "application/json")
 	var v struct{ ID string }
 	json.Unmarshal([]byte(r.text), &v) // an error has none
 	return v.ID, r
@@ -60,7 +56,7 @@ func TestRollbackUndoesNoOrder(t *testing.T) {
 			for i, b := range all {
 				_, r := b.applyStep("rollback", "id", ids[i])
 				if got := b.get("acme.app.test"); got != "b" || !strings.Contains(r.text, "the "+name+" of ") {
-					t.Errorf("%s sends the tenant to %s after %s", b.name, got, r.text)
+					t.Errorf("%s sends the tenant to %s after %s", b.Name, got, r.text)
 				}
 			}
 		})

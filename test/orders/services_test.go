@@ -59,7 +59,7 @@ func TestMovesOfBothSides(t *testing.T) {
 	for _, at := range f.all {
 		for host, want := range map[string]string{"acme.app": "b", "acme.shop": "c", "moved.app": "c", "moved.shop": "b"} {
 			if got := at.get(host + ".test"); got != want {
-				t.Errorf("%s sends %s to %s, want %s", at.name, host, got, want)
+				t.Errorf("%s sends %s to %s, want %s", at.Name, host, got, want)
 			}
 		}
 	}

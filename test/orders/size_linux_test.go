@@ -35,7 +35,7 @@ func BenchmarkSize(b *testing.B) {
 			}
 			awaitLast := func(lb *balancer) {
 				if lb.restart(b); lb.get(nameOf(n-1)+".app.test") != "403" {
-					b.Fatal(lb.name, " serves without the orders")
+					b.Fatal(lb.Name, " serves without the orders")
 				}
 			}
 			second.Stop()

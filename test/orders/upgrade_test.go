@@ -62,7 +62,7 @@ func TestCrashTakesNoHeldChangeOfStore(t *testing.T) {
 	b.must(t, "reload")
 	b.expect(t, "acme", "b")
 	b.Kill()
-	change("store: true", `http: {url: "http://`+b.http+`/{tenant}", keys_url: "http://`+b.http+`/keys/{sha256}"}`)
+	change("store: true", `http: {url: "http://`+b.HTTP+`/{tenant}", keys_url: "http://`+b.HTTP+`/keys/{sha256}"}`)
 	b.restart(t)
 	b.expect(t, "acme", "b")
 }
@@ -79,7 +79,7 @@ func TestOrderOutlastsOldProcess(t *testing.T) {
 				b.must(t, line)
 			}
 			b.edit(t, "loadbalancer.conf", "timeouts: {drain: 2s}", "timeouts: {drain: 10m, idle: 10m}")
-			client := harness.Dial(t, b.http)
+			client := harness.Dial(t, b.HTTP)
 			expectB := func() {
 				t.Helper()
 				client.Send("GET / HTTP/1.1\r\nHost: acme.app.test\r\n\r\n")
@@ -117,7 +117,7 @@ func TestReleaseFinishesBesideOldProcess(t *testing.T) {
 	t.Parallel()
 	b := newFleet(t, "").start().all[0]
 	b.edit(t, "loadbalancer.conf", "timeouts: {drain: 2s}", "timeouts: {drain: 10m, idle: 10m}")
-	client := harness.Dial(t, b.http)
+	client := harness.Dial(t, b.HTTP)
 	request := func() {
 		t.Helper()
 		client.Send("GET / HTTP/1.1\r\nHost: acme.rel.test\r\n\r\n")
