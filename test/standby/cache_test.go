@@ -18,15 +18,12 @@ func TestPurgeOnAllPeers(t *testing.T) {
 	m := harness.StartMember(t, "w", func(c *harness.MemberConn, _ *harness.Request) {
 		c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\nCache-Control: max-age=600\r\nContent-Length: 1\r\n\r\n%d", version.Load()))
 	})
-	var ports [6]int
-	for i := range ports {
-		ports[i] = harness.FreePort(t)
-	}
-	key, members := harness.WithFile("peer.key", peerKey()), []string{harness.Loopback(m.Port)}
-	a := harness.Start(t, pairConf("a", ports[0], ports[1], ports[2], nil, members, "        cache: true\n"), key)
-	harness.Start(t, pairConf("b", ports[3], ports[4], ports[5], []int{ports[2]}, members, "        cache: true\n"), key)
+	text := pairConf([]string{harness.Loopback(m.Port)}, "        cache: true\n")
+	a, b := newPair(t)
+	a.Start(text)
+	b.Start(text)
 	harness.Eventually(t, "the peers are connected", func() bool { return healthOf(a).Peers == 1 })
-	c := harness.Dial(t, harness.Loopback(ports[3]))
+	c := harness.Dial(t, b.HTTP)
 	get := func() string {
 		c.Send("GET /a HTTP/1.1\r\nHost: as.example.com\r\n\r\n")
 		answer, err := c.Await("GET", harness.ClientTimeout)
@@ -40,14 +37,10 @@ func TestPurgeOnAllPeers(t *testing.T) {
 		if version.Add(1); get() != old {
 			t.Fatal("the response was not stored")
 		}
-		res, err := a.Operator().Post("http://"+a.Admin+"/api/v1/cache/purge?host=AS.example.com", "", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		res.Body.Close()
+		a.MustPost(t, "/api/v1/cache/purge?host=AS.example.com")
 		harness.Eventually(t, "the other peer has purged", func() bool { return !strings.Contains(get(), old) })
 	}
-	old, writer := get(), harness.Dial(t, harness.Loopback(ports[0]))
+	old, writer := get(), harness.Dial(t, a.HTTP)
 	version.Add(1)
 	harness.Eventually(t, "the other peer knows of the change", func() bool {
 		writer.Send("DELETE /a HTTP/1.1\r\nHost: as.example.com\r\n\r\n")
@@ -72,13 +65,8 @@ func TestNoticesForOtherSite(t *testing.T) {
 	harness.Eventually(t, "the response is stored", func() bool { return !isEmpty() })
 	hash := strings.Repeat("ab", 32)
 	harness.Eventually(t, "the other site has both", func() bool {
-		for _, path := range []string{"cache/purge?host=app.test", "api-keys/" + hash + "/revoke"} {
-			res, err := eu.Operator().Post("http://"+eu.Admin+"/api/v1/"+path, "", nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			res.Body.Close()
-		}
+		eu.MustPost(t, "/api/v1/cache/purge?host=app.test")
+		eu.MustPost(t, "/api/v1/api-keys/"+hash+"/revoke")
 		_, revoked := us.Get("/api/v1/api-keys/revoked")
 		return isEmpty() && strings.Contains(revoked, hash)
 	})

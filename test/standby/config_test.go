@@ -18,12 +18,12 @@ func versionConf(member, balance string) string {
 	host, port, _ := strings.Cut(member, ":")
 	return fmt.Sprintf(`loadbalancer:
   name: ${NAME}
-  listeners: [{address: "127.0.0.1:${HTTP}", public_port: 80}]
-  admin: {address: "127.0.0.1:${ADMIN}"}
+  listeners: [{address: "${HTTP}", public_port: 80}]
+  admin: {address: "${ADMIN}"}
 membership:
   static:
     - {id: w1, domain: as.domain, host: %s, http: %s}
-standby: {listen: "127.0.0.1:${STANDBY}", peers: ["127.0.0.1:${PEER}"], key_file: peer.key}
+standby: {listen: "${STANDBY}", peers: ["${PEER}"], key_file: peer.key}
 services:
   app:
     domains:
@@ -35,21 +35,17 @@ services:
 
 // versionPair returns a function that starts the load balancer 0 or 1 of two peers.
 func versionPair(t *testing.T, member string) func(i int, balance string) *harness.Jetway {
-	ports := [6]int{}
-	for i := range ports {
-		ports[i] = harness.FreePort(t)
-	}
-	key := peerKey()
+	nodes := harness.NewPeers(t, 2).Nodes
 	return func(i int, balance string) *harness.Jetway {
-		own, other := ports[3*i:3*i+3], ports[3*(1-i):3*(1-i)+3]
-		env := []string{"NAME=" + string(rune('a'+i)), fmt.Sprint("HTTP=", own[0]), fmt.Sprint("ADMIN=", own[1]),
-			fmt.Sprint("STANDBY=", own[2]), fmt.Sprint("PEER=", other[2])}
+		own := nodes[i]
+		env := []string{"NAME=" + string(rune('a'+i)), "HTTP=" + own.HTTP, "ADMIN=" + own.Admin,
+			"STANDBY=" + own.Peer, "PEER=" + nodes[1-i].Peer}
 		text := versionConf(member, balance)
 		for _, e := range env { // the harness looks for the admin API in the text
 			name, value, _ := strings.Cut(e, "=")
 			text = strings.ReplaceAll(text, "${"+name+"}", value)
 		}
-		return harness.Start(t, text, harness.WithFile("peer.key", key), harness.WithEnv(env...))
+		return harness.Start(t, text, harness.WithKeys(), harness.WithEnv(env...))
 	}
 }
 
@@ -119,19 +115,15 @@ func TestConfigDifferences(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	member := harness.Loopback(harness.StartMember(t, "w", nil).Port)
-	ports := [7]int{}
-	for i := range ports {
-		ports[i] = harness.FreePort(t)
-	}
-	conf := func(i int, extra string) string {
-		own := ports[3*i:]
-		text := pairConf(string(rune('a'+i)), own[0], own[1], own[2], []int{ports[3*(1-i)+2]}, []string{member}, "tenants: {directory: {file: tenants.csv}}\n")
+	a, b := newPair(t)
+	b.Unlisted = false
+	text := pairConf([]string{member}, "tenants: {directory: {file: tenants.csv}}\n")
+	withPartners := func(port int) string {
+		extra := fmt.Sprintf(`, {name: partners, address: "127.0.0.1:%d", public_port: 8080}`, port)
 		return strings.Replace(text, "public_port: 80}]", "public_port: 80}"+extra+"]", 1)
 	}
-	extra := fmt.Sprintf(`, {name: partners, address: "127.0.0.1:%d", public_port: 8080}`, ports[6])
-	key := harness.WithFile("peer.key", peerKey())
-	a := harness.Start(t, conf(0, extra), key, harness.WithFile("tenants.csv", "acme.com,7\n"))
-	b := harness.Start(t, conf(1, ""), key, harness.WithFile("tenants.csv", "acme.com,8\n"))
+	a.Start(withPartners(harness.FreePort(t)), harness.WithFile("tenants.csv", "acme.com,7\n"))
+	b.Start(text, harness.WithFile("tenants.csv", "acme.com,8\n"))
 	says := func(want, unwanted string, args ...string) {
 		t.Helper()
 		harness.EventuallyNil(t, "jetway "+args[0]+" says "+want, func() error {
@@ -149,7 +141,7 @@ func TestConfigDifferences(t *testing.T) {
 
 	// b gets the listener, with another port, and the tenants of a.
 	dir := t.TempDir()
-	for name, text := range map[string]string{"b.conf": conf(1, strings.Replace(extra, fmt.Sprint(ports[6]), "0", 1)), "tenants.csv": "acme.com,7\n"} {
+	for name, text := range map[string]string{"b.conf": b.Config(withPartners(0)), "tenants.csv": "acme.com,7\n"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -179,7 +179,8 @@ func (d *day) newMember(i int) *dayMember {
 func (m *dayMember) startAgent() {
 	w := m.d.w
 	m.agent = w.run("mem", harness.Serf(w.t), "agent", "-node="+m.name, "-bind="+m.ip+":7946", "-rpc-addr="+m.ip+":7373",
-		"-encrypt="+strings.TrimSpace(gossipKey), "-retry-join="+w.at("1", 7946), "-retry-join="+w.at("2", 7946), "-retry-interval=1s",
+		"-encrypt="+strings.TrimSpace(harness.PeerKey),
+		"-retry-join="+w.at("1", 7946), "-retry-join="+w.at("2", 7946), "-retry-interval=1s",
 		"-tag", "domain="+m.domain, "-tag", "sub_domain=worker", "-tag", "http=9763")
 }
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
-	"regexp"
+	"strings"
 	"testing"
 
 	"jetway/test/harness"
@@ -15,22 +15,18 @@ import (
 func TestEarlierCookieKey(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
-	ports := [6]int{}
-	for i := range ports {
-		ports[i] = harness.FreePort(t)
-	}
 	var members []string
 	for i := range 2 {
 		members = append(members, harness.Loopback(harness.StartMember(t, fmt.Sprint("w", i+1), nil).Port))
 	}
 	state := harness.WithEnv("STATE_DIRECTORY=" + filepath.Join(t.TempDir(), "state"))
-	key := harness.WithFile("peer.key", peerKey())
-	confA := pairConf("a", ports[0], ports[1], ports[2], nil, members, "")
-	alone := harness.Start(t, regexp.MustCompile(`(?m)^standby: .*$`).ReplaceAllString(confA, ""), state)
+	a, b := newPair(t)
+	text := pairConf(members, "")
+	alone := harness.Start(t, strings.Replace(a.Config(text), a.Standby(), "", 1), state)
 
 	c := &http.Client{Timeout: harness.ClientTimeout}
-	request := func(port int, cookie string) (member, cookies string, err error) {
-		req, _ := http.NewRequest("GET", "http://"+harness.Loopback(port)+"/", nil)
+	request := func(at *harness.Node, cookie string) (member, cookies string, err error) {
+		req, _ := http.NewRequest("GET", "http://"+at.HTTP+"/", nil)
 		req.Host = "as.example.com"
 		if cookie != "" {
 			req.Header.Set("Cookie", cookie)
@@ -39,7 +35,7 @@ func TestEarlierCookieKey(t *testing.T) {
 	}
 	sessions := make([]nsSession, 12)
 	for i := range sessions {
-		member, cookies, err := request(ports[0], "")
+		member, cookies, err := request(a, "")
 		if err != nil || cookies == "" {
 			t.Fatalf("no session: %v, cookies %q", err, cookies)
 		}
@@ -47,18 +43,18 @@ func TestEarlierCookieKey(t *testing.T) {
 	}
 	alone.Stop()
 
-	harness.Start(t, confA, key, state)
-	harness.Start(t, pairConf("b", ports[3], ports[4], ports[5], []int{ports[2]}, members, ""), key)
-	keepAll := func(port int) error {
+	a.Start(text, state)
+	b.Start(text)
+	keepAll := func(at *harness.Node) error {
 		for _, s := range sessions {
-			if member, _, err := request(port, s.cookie); err != nil || member != s.member {
+			if member, _, err := request(at, s.cookie); err != nil || member != s.member {
 				return fmt.Errorf("a session of %s reached %q: %v", s.member, member, err)
 			}
 		}
 		return nil
 	}
-	if err := keepAll(ports[0]); err != nil {
+	if err := keepAll(a); err != nil {
 		t.Errorf("after the restart with a standby section: %v", err)
 	}
-	harness.EventuallyNil(t, "the peer knows the earlier sessions", func() error { return keepAll(ports[3]) })
+	harness.EventuallyNil(t, "the peer knows the earlier sessions", func() error { return keepAll(b) })
 }

@@ -378,10 +378,10 @@ func (w *world) unlessPaused(t *testing.T, f func() (wrong []string)) {
 func handOver(t *testing.T, w *world) (worst time.Duration, wrong []string) {
 	active, other := w.active()
 	l := w.load()
-	l.more(t, harness.Scale(200, 500))
+	l.More(t, int64(harness.Scale(200, 500)))
 	out, err := active.command("handover")
-	l.more(t, harness.Scale(500, 1500))
-	failed, done, worst := l.end()
+	l.More(t, int64(harness.Scale(500, 1500)))
+	done, worst, failed := end(l)
 	if err != nil {
 		return worst, []string{fmt.Sprintf("handover: %s\n%s", out, active.guard.tail())}
 	}
@@ -421,78 +421,35 @@ func (w *world) stalls() (n int) {
 	return n
 }
 
-// nsLoad has clients that reuse their connections as long as possible.
-type nsLoad struct {
-	stop   context.CancelFunc
-	wg     sync.WaitGroup
-	mu     sync.Mutex // guards what follows
-	failed []error
-	done   int
-	worst  time.Duration
-}
-
-func (w *world) load() *nsLoad {
-	ctx, cancel := context.WithCancel(context.Background())
-	l := &nsLoad{stop: cancel}
-	for i := range 8 {
-		l.wg.Go(func() {
-			c := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: i%4 == 0,
-				DialContext: func(context.Context, string, string) (net.Conn, error) {
-					return w.dialIn("cl", w.virtual(), 5*time.Second)
-				}}}
-			for n := 0; ctx.Err() == nil; n++ {
-				path := "/"
-				if i == 1 {
-					path = "/slow"
-				}
-				l.one(c, w, path)
-				time.Sleep(5 * time.Millisecond)
+// load starts clients that reuse their connections as long as possible.
+func (w *world) load() *harness.Load {
+	const pause = 5 * time.Millisecond
+	return harness.StartLoadOf(w.t, 8, pause, func(ctx context.Context, l *harness.Load, i int) error {
+		c := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: i%4 == 0,
+			DialContext: func(context.Context, string, string) (net.Conn, error) {
+				return w.dialIn("cl", w.virtual(), 5*time.Second)
+			}}}
+		defer c.CloseIdleConnections()
+		for ; ctx.Err() == nil; time.Sleep(pause) {
+			req, _ := http.NewRequest("GET", "http://"+w.virtual()+"/", nil)
+			if req.Host = "as.example.com"; i == 1 {
+				req.URL.Path = "/slow"
 			}
-			c.CloseIdleConnections()
-		})
-	}
-	return l
-}
-
-func (l *nsLoad) one(c *http.Client, w *world, path string) {
-	start := time.Now()
-	req, err := http.NewRequest("GET", "http://"+w.virtual()+path, nil)
-	if err == nil {
-		req.Host = "as.example.com"
-		var res *http.Response
-		if res, err = c.Do(req); err == nil {
-			_, err = io.Copy(io.Discard, res.Body)
-			res.Body.Close()
-			if err == nil && res.StatusCode != 200 {
-				err = fmt.Errorf("status %d", res.StatusCode)
+			start := time.Now()
+			if status, text := harness.Exchange(c, req); status != 200 {
+				return fmt.Errorf("status %d: %s", status, text)
+			} else if i == 1 {
+				l.Record(0) // the time is that of the member
+			} else {
+				l.Record(time.Since(start))
 			}
 		}
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.done++
-	if path != "/slow" {
-		l.worst = max(l.worst, time.Since(start))
-	}
-	if err != nil {
-		l.failed = append(l.failed, err)
-	}
+		return nil
+	})
 }
 
-// more waits until n more requests are done.
-func (l *nsLoad) more(t *testing.T, n int) {
-	t.Helper()
-	count := func() int {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return l.done
-	}
-	before := count()
-	harness.Eventually(t, "requests are done", func() bool { return count() >= before+n })
-}
-
-func (l *nsLoad) end() ([]error, int, time.Duration) {
-	l.stop()
-	l.wg.Wait()
-	return l.failed, l.done, l.worst
+// end stops a load. done includes the requests that failed.
+func end(l *harness.Load) (done int, slowest time.Duration, failed []error) {
+	l.Stop()
+	return int(l.Done.Load() + l.Failed.Load()), l.Slowest(), l.Failures()
 }

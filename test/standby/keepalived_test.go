@@ -39,7 +39,7 @@ func TestKeepalivedAccepts(t *testing.T) {
 			}
 			return path
 		}
-		write("peer.key", peerKey())
+		write("peer.key", harness.PeerKey)
 		conf := write("loadbalancer.conf", fmt.Sprintf(`loadbalancer:
   name: lb1
   state_dir: %s

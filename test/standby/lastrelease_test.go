@@ -18,10 +18,6 @@ func TestLastRelease(t *testing.T) {
 	t.Parallel()
 	name, last := harness.LastRelease(t)
 	t.Logf("the last release is %s", name)
-	var ports [6]int
-	for i := range ports {
-		ports[i] = harness.FreePort(t)
-	}
 	members := make([]string, 4)
 	for i := range members {
 		members[i] = harness.Loopback(harness.StartMember(t, fmt.Sprint("w", i+1), func(c *harness.MemberConn, r *harness.Request) {
@@ -29,14 +25,14 @@ func TestLastRelease(t *testing.T) {
 		}).Port)
 	}
 	const learn = "        affinity: {mode: learn}\n"
-	key, pool := harness.WithFile("peer.key", peerKey()), harness.Loopback(harness.FreePort(t))
-	gossip := func(conf, bind string) string {
-		return strings.Replace(conf, "membership:\n", fmt.Sprintf("membership:\n  gossip: {bind: %q, join: [%q]}\n", bind, pool), 1)
+	pool := harness.Loopback(harness.FreePort(t))
+	conf := func(bind string) string {
+		gossip := fmt.Sprintf("membership:\n  gossip: {bind: %q, join: [%q]}\n", bind, pool)
+		return strings.Replace(pairConf(members, learn), "membership:\n", gossip, 1)
 	}
-	both := []*harness.Jetway{
-		harness.Start(t, gossip(pairConf("a", ports[0], ports[1], ports[2], nil, members, learn), pool), key, harness.WithBinary(last)),
-		harness.Start(t, gossip(pairConf("b", ports[3], ports[4], ports[5], []int{ports[2]}, members, learn), harness.Loopback(harness.FreePort(t))), key),
-	}
+	a, b := newPair(t)
+	both := []*harness.Node{a.Start(conf(pool), harness.WithBinary(last)),
+		b.Start(conf(harness.Loopback(harness.FreePort(t))))}
 	for id, binary := range map[string]string{"last": last, "new": harness.Binary(t)} {
 		port := harness.StartMember(t, id, nil).Port
 		harness.StartTool(t, binary, "member", "--domain=other.domain", "--id="+id, fmt.Sprint("--http=", port), "--join="+pool)
@@ -52,9 +48,9 @@ func TestLastRelease(t *testing.T) {
 			return nil
 		})
 	}
-	get := func(port int, cookie string) (member, session string) {
+	get := func(at *harness.Node, cookie string) (member, session string) {
 		t.Helper()
-		req, _ := http.NewRequest("GET", "http://"+harness.Loopback(port)+"/", nil)
+		req, _ := http.NewRequest("GET", "http://"+at.HTTP+"/", nil)
 		req.Host, req.Close = "as.example.com", true
 		req.Header.Set("Cookie", cookie)
 		res, err := http.DefaultClient.Do(req)
@@ -67,16 +63,16 @@ func TestLastRelease(t *testing.T) {
 		return string(body), session
 	}
 	for i, j := range both {
-		other, port := both[1-i], ports[3-3*i]
-		post(t, j, "/api/v1/members/w4/drain")
+		other := both[1-i]
+		j.MustPost(t, "/api/v1/members/w4/drain")
 		harness.Eventually(t, "the other one drains w4", func() bool { return stateOf(other, "w4") == "draining" })
-		post(t, j, "/api/v1/members/w4/undrain")
+		j.MustPost(t, "/api/v1/members/w4/undrain")
 		harness.Eventually(t, "the other one uses w4 again", func() bool { return stateOf(other, "w4") == "up" })
 
-		member, session := get(ports[3*i], "")
+		member, session := get(j, "")
 		harness.Eventually(t, "the other one knows the session", func() bool {
 			for range 8 {
-				if m, _ := get(port, session); m != member {
+				if m, _ := get(other, session); m != member {
 					return false
 				}
 			}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,12 +22,9 @@ import (
 
 // fill is a peer that sends sessions, because clients would need minutes to
 // start a million of them.
-func fill(t *testing.T, to int, key string, n int) (stop func()) {
+func fill(t *testing.T, to *harness.Node, n int) (stop func()) {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "peer.key")
-	if err := os.WriteFile(file, []byte(key), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := filepath.Join(to.Dir, "peer.key")
 	table, err := session.New(session.Options{Max: 2 * n, Node: session.NodeID("filler"), Replicated: true})
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +39,8 @@ func fill(t *testing.T, to int, key string, n int) (stop func()) {
 		}
 		table.Learn(session.Session{Key: k, Member: session.MemberID("as.domain", "w1"), Timeout: 30 * time.Minute}, now)
 	}
-	mesh, err := standby.New(standby.Config{Listen: "127.0.0.1:0", KeyFile: file, Priority: 1, FullSyncRate: 1 << 30, Peers: []string{harness.Loopback(to)}},
+	mesh, err := standby.New(standby.Config{Listen: "127.0.0.1:0", KeyFile: file, Priority: 1,
+		FullSyncRate: 1 << 30, Peers: []string{to.Peer}},
 		standby.OwnIdentity{Installation: "default", NodeID: "filler-1", Name: "filler"},
 		standby.Options{Status: func() standby.Status { return standby.Status{} }}, zerolog.Nop())
 	if err != nil {
@@ -67,7 +64,7 @@ func fill(t *testing.T, to int, key string, n int) (stop func()) {
 
 // pace sends requests at a fixed rate until over returns true, and returns how
 // long each response took, sorted.
-func pace(t *testing.T, port int, over func() bool) []time.Duration {
+func pace(t *testing.T, addr string, over func() bool) []time.Duration {
 	t.Helper()
 	c := &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 4}}
 	defer c.CloseIdleConnections()
@@ -76,7 +73,7 @@ func pace(t *testing.T, port int, over func() bool) []time.Duration {
 	defer tick.Stop()
 	for ; !over() && len(took) < 1<<20; <-tick.C {
 		start := time.Now()
-		req, err := http.NewRequest("GET", "http://"+harness.Loopback(port)+"/", nil)
+		req, err := http.NewRequest("GET", "http://"+addr+"/", nil)
 		if err != nil {
 			t.Error(err)
 			break
@@ -95,12 +92,7 @@ func pace(t *testing.T, port int, over func() bool) []time.Duration {
 	return took
 }
 
-func p99(all []time.Duration) time.Duration {
-	if len(all) == 0 {
-		return 0
-	}
-	return all[len(all)*99/100].Round(10 * time.Microsecond)
-}
+func p99(all []time.Duration) time.Duration { return harness.P99(all).Round(10 * time.Microsecond) }
 
 // TestMillion measures the copy of a million sessions between two processes,
 // its effect on requests at the active one, and the memory of both.
@@ -110,21 +102,14 @@ func TestMillion(t *testing.T) {
 	if harness.Long() {
 		n = 1_000_000
 	}
-	ports := [6]int{}
-	for i := range ports {
-		ports[i] = harness.FreePort(t)
-	}
 	members := []string{harness.Loopback(harness.StartMember(t, "w", nil).Port)}
-	key := peerKey()
-	conf := func(i int, peers []int) string {
-		text := pairConf(string(rune('a'+i)), ports[3*i], ports[3*i+1], ports[3*i+2], peers, members, "        affinity: {mode: learn, timeout: 30m}\n")
-		return strings.Replace(text, "  timeouts:", "  limits: {sessions: 2000000}\n  timeouts:", 1)
-	}
-	limits := harness.WithFile("peer.key", key)
-	a := harness.Start(t, conf(0, nil), limits)
+	text := strings.Replace(pairConf(members, "        affinity: {mode: learn, timeout: 30m}\n"),
+		"  timeouts:", "  limits: {sessions: 2000000}\n  timeouts:", 1)
+	a, b := newPair(t)
+	a.Start(text)
 	empty := a.RSS()
-	stop := fill(t, ports[2], key, n)
-	sessions := func(j *harness.Jetway) func() error {
+	stop := fill(t, a, n)
+	sessions := func(j *harness.Node) func() error {
 		return func() error {
 			var v struct{ Sessions int }
 			_, body := j.Get("/api/v1/sessions")
@@ -141,11 +126,11 @@ func TestMillion(t *testing.T) {
 		calmFor = time.Duration(harness.Scale(1, 5)) * time.Second
 	}
 	calmTill := time.Now().Add(calmFor)
-	calm := pace(t, ports[0], func() bool { return time.Now().After(calmTill) })
+	calm := pace(t, a.HTTP, func() bool { return time.Now().After(calmTill) })
 	var over atomic.Bool
 	during := make(chan []time.Duration, 1)
-	go func() { during <- pace(t, ports[0], over.Load) }()
-	b := harness.Start(t, conf(1, []int{ports[2]}), limits)
+	go func() { during <- pace(t, a.HTTP, over.Load) }()
+	b.Start(text)
 	start := time.Now()
 	harness.EventuallyNil(t, "b has all sessions", sessions(b))
 	took := time.Since(start)

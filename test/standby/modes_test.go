@@ -195,13 +195,13 @@ func TestHandoverWithoutRights(t *testing.T) {
 	w := newWorld(t, setup{noAdmin: true})
 	active, other := w.active()
 	l := w.load()
-	l.more(t, 500)
+	l.More(t, 500)
 	out, err := active.command("handover")
 	if err != nil {
 		t.Fatalf("handover: %s\n%s", out, active.guard.tail())
 	}
-	l.more(t, 1000)
-	failed, done, _ := l.end()
+	l.More(t, 1000)
+	done, _, failed := end(l)
 	t.Logf("%s%d of %d requests failed", out, len(failed), done)
 	if !strings.Contains(out, "delayed new connections by full accept queues") || !strings.Contains(out, "nft: ") {
 		t.Errorf("it does not say what is missing: %s", out)

@@ -29,8 +29,8 @@ func (s *site) hang(t *testing.T, n int) {
 	t.Helper()
 	for range n {
 		before := s.arrived()
-		harness.Dial(t, s.addr).Send("GET /hang HTTP/1.1\r\nHost: app.test\r\n\r\n")
-		harness.Eventually(t, s.name+" gets the request", func() bool { return s.arrived() > before })
+		harness.Dial(t, s.HTTP).Send("GET /hang HTTP/1.1\r\nHost: app.test\r\n\r\n")
+		harness.Eventually(t, s.Site+" gets the request", func() bool { return s.arrived() > before })
 	}
 }
 
@@ -61,7 +61,7 @@ func TestSiteBodies(t *testing.T) {
 		} else {
 			head += fmt.Sprintf("Content-Length: %d\r\n", size)
 		}
-		c := harness.Dial(t, eu.addr)
+		c := harness.Dial(t, eu.HTTP)
 		defer c.Close()
 		c.Send(head + "\r\n")
 		if !strings.Contains(more, "Expect") {
@@ -119,7 +119,7 @@ func TestSiteWebSocket(t *testing.T) {
 			c.EchoTunnel(">")
 		})
 	}
-	c := harness.Dial(t, sites[0].addr)
+	c := harness.Dial(t, sites[0].HTTP)
 	c.Send("GET /ws HTTP/1.1\r\nHost: app.test\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: x\r\nSec-WebSocket-Version: 13\r\n\r\n")
 	if a, err := c.Await("GET", harness.ClientTimeout); err != nil || a.Status != 101 {
 		t.Fatalf("%v %v", a.Status, err)
@@ -137,7 +137,7 @@ func TestSiteGRPC(t *testing.T) {
 	tool, port := harness.GoTool(t, "grpc"), harness.FreePort(t)
 	harness.StartTool(t, tool, "member", harness.Loopback(port)).AwaitTCP(harness.Loopback(port))
 	eu := startSites(t, options{service: "    member_protocol: h2\n", ports: [2]int{harness.FreePort(t), port}})[0]
-	out, err := exec.Command(tool, "interop", eu.addr).CombinedOutput()
+	out, err := exec.Command(tool, "interop", eu.HTTP).CombinedOutput()
 	if n := strings.Count(string(out), "passed "); err != nil || n != 14 {
 		t.Errorf("%d of 14 cases passed (%v):\n%s", n, err, out)
 	}
@@ -158,10 +158,10 @@ func TestSiteBusyMemberKeepsSessions(t *testing.T) {
 		return "GET /t/" + path + " HTTP/1.1\r\nHost: app.test\r\n" + more + "\r\n"
 	}
 	own := cookie(eu.exchange(t, ask("acme.com/x", "")))
-	harness.Dial(t, eu.addr).Send(ask("beta.com/hang", ""))
+	harness.Dial(t, eu.HTTP).Send(ask("beta.com/hang", ""))
 	harness.Eventually(t, "beta.com uses the domain, too", func() bool { return eu.arrived() == 1 })
 	for range 15 {
-		harness.Dial(t, eu.addr).Send(ask("acme.com/hang", own))
+		harness.Dial(t, eu.HTTP).Send(ask("acme.com/hang", own))
 	}
 	harness.Eventually(t, "requests wait", func() bool {
 		const labels = `{domain="d",service="app",sub_domain="worker"}`

@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/base64"
 	"fmt"
 	"io"
 	"math/big"
@@ -121,7 +122,8 @@ func TestOwnHostElsewhere(t *testing.T) {
 // linkTLS returns the configuration that proves the key of the sites.
 func linkTLS(t *testing.T) *tls.Config {
 	t.Helper()
-	seed, err := hkdf.Key(sha256.New, []byte(secret), nil, "jetway site 1: ed25519", ed25519.SeedSize)
+	secret, _ := base64.StdEncoding.DecodeString(harness.SiteKey)
+	seed, err := hkdf.Key(sha256.New, secret, nil, "jetway site 1: ed25519", ed25519.SeedSize)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,7 +204,7 @@ func TestLinkNeedsKey(t *testing.T) {
 	wrong := linkTLS(t)
 	_, wrong.Certificates[0].PrivateKey, _ = ed25519.GenerateKey(nil)
 	ask := func(c *tls.Config, host, more string) string {
-		conn, err := tls.Dial("tcp", eu.link, c)
+		conn, err := tls.Dial("tcp", eu.Link, c)
 		if err != nil {
 			return err.Error()
 		}

@@ -24,8 +24,8 @@ func TestSilentLink(t *testing.T) {
 	}
 	sites := startSites(t, options{service: "    affinity: {mode: cookie}\n", connect: "5s"})
 	eu, us := sites[0], sites[1]
-	load := harness.StartLoad(t, "", eu.addr, get, 2, 10*time.Millisecond)
-	_, port, _ := net.SplitHostPort(us.link)
+	load := harness.StartLoad(t, "", eu.HTTP, get, 2, 10*time.Millisecond)
+	_, port, _ := net.SplitHostPort(us.Link)
 	nft := func(rules string) {
 		t.Helper()
 		if out, err := exec.Command("nft", rules).CombinedOutput(); err != nil {
@@ -60,7 +60,8 @@ func TestUpgradeAcrossLink(t *testing.T) {
 	post := strings.Replace(get, "GET", "POST", 1)
 	post = strings.Replace(post, "\r\n\r\n", "\r\nContent-Length: 5\r\n\r\nhello", 1)
 	sites[0].exchange(t, get) // from now on, the members of eu are known to be gone
-	loads := []*harness.Load{harness.StartLoad(t, "", sites[0].addr, get, 2, 5*time.Millisecond), harness.StartLoad(t, "", sites[0].addr, post, 2, 5*time.Millisecond)}
+	loads := []*harness.Load{harness.StartLoad(t, "", sites[0].HTTP, get, 2, 5*time.Millisecond),
+		harness.StartLoad(t, "", sites[0].HTTP, post, 2, 5*time.Millisecond)}
 	for _, s := range []*site{sites[1], sites[0]} {
 		if out, err := s.Upgrade(t); err != nil {
 			t.Fatalf("%v: %s", err, out)
@@ -92,7 +93,7 @@ func TestFullSite(t *testing.T) {
 	eu.hang(t, busy)
 	var there []*harness.Client
 	for eu.arrived() == busy { // until us is full
-		c := harness.Dial(t, eu.addr)
+		c := harness.Dial(t, eu.HTTP)
 		c.Send("GET /hang HTTP/1.1\r\nHost: app.test\r\n\r\n")
 		harness.Eventually(t, "the request has arrived", func() bool { return us.arrived() > len(there) || eu.arrived() > busy })
 		if there = append(there, c); len(there) > busy {

@@ -2,7 +2,6 @@ package standby
 
 import (
 	"cmp"
-	"encoding/base64"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -13,15 +12,10 @@ import (
 	"jetway/test/harness"
 )
 
-const secret = "0123456789abcdef0123456789abcdef"
-
 // site is a data centre with one load balancer and two members.
 type site struct {
-	*harness.Jetway
-	name    string
-	addr    string
-	link    string // address for other sites
-	conf    string
+	*harness.Node
+	text    string // of its configuration, without what the fleet adds
 	members []*harness.TestMember
 }
 
@@ -34,6 +28,7 @@ type options struct {
 	connect string    // timeouts.connect
 	more    [2]string // sections of each site
 	relay   func(t *testing.T, to string) (addr string)
+	peer    *site // if set, it becomes a second load balancer of eu
 	tenants [2]string
 	ports   [2]int // of the only member of each site, instead of two test members
 }
@@ -41,16 +36,17 @@ type options struct {
 // startSites starts the sites eu and us.
 func startSites(t *testing.T, o options) (sites [2]*site) {
 	t.Helper()
-	key := base64.StdEncoding.EncodeToString([]byte(secret)) + "\n"
-	var links, reached [2]string
-	for i := range links {
-		links[i] = harness.Loopback(harness.FreePort(t))
-		if reached[i] = links[i]; o.relay != nil {
-			reached[i] = o.relay(t, links[i])
+	fleet := harness.NewFleet(t, "eu", "us")
+	for _, n := range fleet.Nodes {
+		if n.Name = ""; o.relay != nil { // load balancers of different sites can have the same name
+			n.LinkVia = o.relay(t, n.Link)
 		}
 	}
+	if o.peer != nil {
+		o.peer.Node = fleet.Add("eu")
+	}
 	for i, name := range []string{"eu", "us"} {
-		s := &site{name: name, link: links[i], addr: harness.Loopback(harness.FreePort(t))}
+		s := &site{Node: fleet.Nodes[i]}
 		static := ""
 		add := func(port int) {
 			static += fmt.Sprintf("    - {id: m%d, domain: d, host: 127.0.0.1, http: %d%s}\n", strings.Count(static, "\n"), port, o.static)
@@ -67,14 +63,8 @@ func startSites(t *testing.T, o options) (sites [2]*site) {
 		if o.tenants[i] != "" {
 			directory = "tenants: {directory: {file: tenants.csv}}\n"
 		}
-		s.conf = fmt.Sprintf(`loadbalancer:
-  site: %s
-  sites:
-    eu: {balancers: ["%s"]}
-    us: {balancers: ["%s"]}
-  site_link: {listen: "%s", key_file: site.key}
-  listeners: [{name: http, address: "%s", public_port: 80, http2: always}]
-  admin: {address: "127.0.0.1:%d"}
+		s.text = fmt.Sprintf(`loadbalancer:
+  listeners: [{name: http, address: "@HTTP", public_port: 80, http2: always}]
   timeouts: {connect: %s}
 %s%smembership:
   static:
@@ -82,13 +72,15 @@ func startSites(t *testing.T, o options) (sites [2]*site) {
   app:
     hosts: [app.test, grpc.test]
 %s    domains:
-%s%s`, name, reached[0], reached[1], links[i], s.addr, harness.FreePort(t), cmp.Or(o.connect, "20s"), o.top, directory, static, o.service, cmp.Or(o.domains, "      d: {}\n"), o.more[i])
-		opts := []harness.Option{harness.WithFile("site.key", key), harness.WithFile("tenants.csv", o.tenants[i])}
-		s.Jetway = harness.Start(t, s.conf, opts...)
+%s%s`, cmp.Or(o.connect, "20s"), o.top, directory, static, o.service, cmp.Or(o.domains, "      d: {}\n"), o.more[i])
+		s.Start(s.text, harness.WithFile("tenants.csv", o.tenants[i]))
 		sites[i] = s
 	}
+	if o.peer != nil {
+		o.peer.Start(sites[0].text)
+	}
 	for i, s := range sites {
-		s.awaitSite(t, sites[1-i].name, "up")
+		s.awaitSite(t, sites[1-i].Site, "up")
 	}
 	return sites
 }
@@ -96,7 +88,7 @@ func startSites(t *testing.T, o options) (sites [2]*site) {
 // awaitSite waits until this site sees another one in this state.
 func (s *site) awaitSite(t *testing.T, name, state string) {
 	t.Helper()
-	harness.Eventually(t, s.name+" sees "+name+" "+state, func() bool {
+	harness.Eventually(t, s.Site+" sees "+name+" "+state, func() bool {
 		_, body := s.Get("/metrics")
 		_, line, _ := strings.Cut(body, `jetway_member_state{domain="site@`+name+`"`)
 		line, _, _ = strings.Cut(line, "}")
@@ -118,13 +110,13 @@ func cookie(a *harness.Answer) string {
 // exchange sends a request on a new connection, and returns the response.
 func (s *site) exchange(t *testing.T, request string) *harness.Answer {
 	t.Helper()
-	c := harness.Dial(t, s.addr)
+	c := harness.Dial(t, s.HTTP)
 	defer c.Close()
 	c.Send(request)
 	method, _, _ := strings.Cut(request, " ")
 	a, err := c.Await(method, harness.ClientTimeout)
 	if err != nil {
-		t.Fatalf("%s: %.60q: %v", s.name, request, err)
+		t.Fatalf("%s: %.60q: %v", s.Site, request, err)
 	}
 	return a
 }
@@ -167,7 +159,7 @@ func TestSiteTakesOver(t *testing.T) {
 	us.close()
 	for _, s := range sites {
 		if a := s.exchange(t, get); a.Status != 502 && a.Status != 503 {
-			t.Errorf("%s without any member: %d %q", s.name, a.Status, a.Body)
+			t.Errorf("%s without any member: %d %q", s.Site, a.Status, a.Body)
 		}
 	}
 }
@@ -217,7 +209,7 @@ func TestSiteDrain(t *testing.T) {
 	us.says(t, "us (this one) up, eu draining", "status")
 	for _, s := range sites {
 		if a := s.exchange(t, strings.Replace(get, "Host:", own+"Host:", 1)); !strings.HasPrefix(string(a.Body), "eu") {
-			t.Errorf("%s: %q, want the session to stay at eu", s.name, a.Body)
+			t.Errorf("%s: %q, want the session to stay at eu", s.Site, a.Body)
 		}
 	}
 	if out, err := eu.command(t, "site", "undrain", "eu"); err != nil {
@@ -236,7 +228,7 @@ func TestSiteDrain(t *testing.T) {
 func (s *site) says(t *testing.T, text string, args ...string) {
 	t.Helper()
 	if out, err := s.command(t, args...); err != nil || !strings.Contains(out, text) {
-		t.Errorf("%s: jetway %s: %v: want %q in:\n%s", s.name, args[0], err, text, out)
+		t.Errorf("%s: jetway %s: %v: want %q in:\n%s", s.Site, args[0], err, text, out)
 	}
 }
 
@@ -261,7 +253,7 @@ func TestSiteSpill(t *testing.T) {
 			})
 		}
 	}
-	load := harness.StartLoad(t, "", eu.addr, get, capacity+2, 0)
+	load := harness.StartLoad(t, "", eu.HTTP, get, capacity+2, 0)
 	part := func(n int64) (share float64) {
 		us.take()
 		eu.take()
@@ -301,7 +293,7 @@ func withoutChecks(list []harness.Request) []harness.Request {
 func TestSiteMembersDieUnderLoad(t *testing.T) {
 	harness.Thorough(t)
 	sites := startSites(t, options{})
-	load := harness.StartLoad(t, "", sites[0].addr, get, 8, time.Millisecond)
+	load := harness.StartLoad(t, "", sites[0].HTTP, get, 8, time.Millisecond)
 	load.Reach(t, 500)
 	sites[0].close()
 	load.Reach(t, load.Done.Load()+500)
@@ -315,15 +307,8 @@ func TestSiteMembersDieUnderLoad(t *testing.T) {
 func TestSiteDrainWithPeers(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
-	first, second := harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))
-	standby := fmt.Sprintf("standby: {listen: %q, key_file: site.key, peers: [%q]}\n", first, second)
-	eu := startSites(t, options{more: [2]string{standby}})[0]
-	other := *eu
-	other.addr = harness.Loopback(harness.FreePort(t))
-	admin := harness.Loopback(harness.FreePort(t))
-	conf := strings.NewReplacer(eu.addr, other.addr, `listen: "`+eu.link, `listen: "`+harness.Loopback(harness.FreePort(t)), eu.Admin, admin, first, second, second, first,
-		"loadbalancer:\n", "loadbalancer:\n  name: lb2\n").Replace(eu.conf)
-	other.Jetway = harness.Start(t, conf, harness.WithFile("site.key", base64.StdEncoding.EncodeToString([]byte(secret))))
+	other := new(site)
+	eu := startSites(t, options{peer: other})[0]
 	other.awaitSite(t, "us", "up")
 	harness.Eventually(t, "the peers are connected", func() bool {
 		_, metrics := eu.Get("/metrics")
@@ -357,14 +342,15 @@ func TestUpgradeOfOtherSite(t *testing.T) {
 	eu, us := sites[0], sites[1]
 	eu.close()
 	harness.Eventually(t, "eu has noticed that its members are gone", func() bool { return eu.exchange(t, get).Status == 200 })
-	load := harness.StartLoad(t, "", eu.addr, "POST /a HTTP/1.1\r\nHost: app.test\r\nContent-Length: 5\r\n\r\nhello", 8, time.Millisecond)
+	load := harness.StartLoad(t, "", eu.HTTP,
+		"POST /a HTTP/1.1\r\nHost: app.test\r\nContent-Length: 5\r\n\r\nhello", 8, time.Millisecond)
 	for range 2 {
 		load.Reach(t, load.Done.Load()+60)
 		if out, err := us.Upgrade(t); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 		load.Reach(t, load.Done.Load()+60)
-		us.Reload(t, us.conf+"# changed\n")
+		us.Reload(t, us.Config(us.text)+"# changed\n")
 	}
 	load.Reach(t, load.Done.Load()+60)
 	load.StopClean(t)

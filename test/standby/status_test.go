@@ -16,9 +16,9 @@ import (
 func TestStatusOfPair(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
-	p := startPair(t, harness.Loopback(harness.StartMember(t, "w", nil).Port))
-	a, b := p.a, p.b
-	keepalived := func(j *harness.Jetway, state string) {
+	member := harness.Loopback(harness.StartMember(t, "w", nil).Port)
+	a, b := startPair(t, member)
+	keepalived := func(j *harness.Node, state string) {
 		t.Helper()
 		if out, code := command(t, "notify", "INSTANCE", "jetway", state, "100", "--admin", j.Admin); code != 0 {
 			t.Fatalf("notify exits with %d: %s", code, out)
@@ -58,7 +58,8 @@ func TestStatusOfPair(t *testing.T) {
 	keepalived(a, "MASTER")
 	b.Kill()
 	status(`PROBLEM    not connected to b; see "jetway peers"`, "address    held by a\n")
-	harness.Start(t, strings.Replace(p.confB, "name: b", "name: a", 1), p.key) // its operator has forgotten to change the name
+	b.Name = "a" // its operator has forgotten to change the name
+	b.Start(pairConf([]string{member}, ""))
 	status("PROBLEM    the load balancer at 127.0.0.1 is also called a; give each one its own loadbalancer.name")
 	a.Kill() // a polite stop would wait for b
 }

@@ -1,15 +1,11 @@
 package standby
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -28,12 +24,12 @@ func TestStop(t *testing.T) {
 		w.unlessPaused(t, func() (wrong []string) {
 			active, other := w.active()
 			l := w.rawLoad()
-			l.wait(t, 50)
+			l.More(t, 50)
 			start := time.Now()
 			stopLikeSystemd(t, active)
 			took := time.Since(start)
-			l.wait(t, 50)
-			done, slowest, failed := l.end()
+			l.More(t, 50)
+			done, slowest, failed := end(l)
 			t.Logf("%s stopped in %v; %d requests, slowest %v more than usual", active.name, took.Round(time.Millisecond), done, slowest.Round(time.Millisecond))
 			other.takesOver(t)
 			active.startJetway()
@@ -109,11 +105,11 @@ func testGuardKilled(t *testing.T, w *world) {
 		active, other := w.active()
 		child := active.guard.jetway(t)
 		l := w.rawLoad()
-		l.wait(t, 50)
+		l.More(t, 50)
 		syscall.Kill(active.guard.cmd.Process.Pid, syscall.SIGKILL)
 		active.awaitEnd(t, child)
-		l.wait(t, 50)
-		done, _, failed := l.end()
+		l.More(t, 50)
+		done, _, failed := end(l)
 		other.takesOver(t)
 		active.startJetway()
 		if len(failed) > 0 {
@@ -136,85 +132,30 @@ func testBothKilled(t *testing.T, w *world) {
 	active.startJetway()
 }
 
-// rawLoad has clients that send each request once and repeat nothing.
-type rawLoad struct {
-	stop    context.CancelFunc
-	wg      sync.WaitGroup
-	mu      sync.Mutex // guards what follows
-	failed  []error
-	done    int
-	slowest time.Duration // in addition to the time of the member
-}
-
-func (w *world) rawLoad() *rawLoad {
-	ctx, cancel := context.WithCancel(context.Background())
-	l := &rawLoad{stop: cancel}
-	long := 2 * time.Second
-	if harness.Long() {
-		long = 5 * time.Second
-	}
-	for i := range 12 {
+// rawLoad starts clients that send each request once, repeat nothing and obey Connection: close. Their times are in
+// addition to the time of the member.
+func (w *world) rawLoad() *harness.Load {
+	long := time.Duration(harness.Scale(2, 5)) * time.Second
+	return harness.StartLoadOf(w.t, 12, 0, func(ctx context.Context, l *harness.Load, i int) error {
 		path, takes, keep := "/slow", 300*time.Millisecond, i%2 == 0
 		if i%4 == 3 {
 			path, takes = "/sleep"+long.String(), long
 		}
-		l.wg.Go(func() { l.client(ctx, w, path, takes, keep) })
-	}
-	return l
-}
-
-// client sends one request after the other and obeys Connection: close.
-func (l *rawLoad) client(ctx context.Context, w *world, path string, takes time.Duration, keep bool) {
-	for ctx.Err() == nil {
 		start := time.Now()
-		c, err := w.dialIn("cl", w.virtual(), 20*time.Second)
+		conn, err := w.dialIn("cl", w.virtual(), 20*time.Second)
 		if err != nil {
-			l.add(start, takes, err)
-			continue
+			return err
 		}
-		in := bufio.NewReader(c)
-		for open := true; open && ctx.Err() == nil; start = time.Now() {
-			c.SetDeadline(start.Add(30 * time.Second))
-			fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: as.example.com\r\n\r\n", path)
-			res, err := http.ReadResponse(in, nil)
-			if err == nil {
-				open = keep && !res.Close
-				_, err = io.Copy(io.Discard, res.Body)
-				if err == nil && res.StatusCode != 200 {
-					err = fmt.Errorf("status %d", res.StatusCode)
-				}
+		defer conn.Close()
+		for c := harness.NewClient(conn); ctx.Err() == nil; start = time.Now() {
+			isOpen, err := c.Fetch("GET " + path + " HTTP/1.1\r\nHost: as.example.com\r\n\r\n")
+			if took := time.Since(start); err != nil || took > 30*time.Second {
+				return fmt.Errorf("after %v: %v", took.Round(time.Millisecond), err)
 			}
-			l.add(start, takes, err)
-			open = open && err == nil
+			if l.Record(time.Since(start) - takes); !isOpen || !keep {
+				break
+			}
 		}
-		c.Close()
-	}
-}
-
-func (l *rawLoad) add(start time.Time, takes time.Duration, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.done++
-	l.slowest = max(l.slowest, time.Since(start)-takes)
-	if err != nil {
-		l.failed = append(l.failed, fmt.Errorf("after %v: %w", time.Since(start).Round(time.Millisecond), err))
-	}
-}
-
-// wait waits for n more requests.
-func (l *rawLoad) wait(t *testing.T, n int) {
-	t.Helper()
-	count := func() int {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return l.done
-	}
-	until := count() + n
-	harness.Eventually(t, "more requests are done", func() bool { return count() >= until })
-}
-
-func (l *rawLoad) end() (done int, slowest time.Duration, failed []error) {
-	l.stop()
-	l.wg.Wait()
-	return l.done, l.slowest, l.failed
+		return nil
+	})
 }

@@ -26,10 +26,6 @@ func TestTenantsOfPeers(t *testing.T) {
 		fmt.Fprint(w, `{"id": 42}`)
 	}))
 	defer directory.Close()
-	ports := [6]int{}
-	for i := range ports {
-		ports[i] = harness.FreePort(t)
-	}
 	members := []string{harness.Loopback(harness.StartMember(t, "w", nil).Port)}
 	more := fmt.Sprintf(`        tenant_range: "*"
       as.jet:
@@ -40,14 +36,11 @@ tenants:
   directory: {http: {url: '%s/{tenant}'}, ttl: 1h, timeout: 5s}
 `, directory.URL)
 	jet := strings.Replace(members[0], ":", ", http: ", 1)
-	conf := func(i int, peers []int) string {
-		text := pairConf(string(rune('a'+i)), ports[3*i], ports[3*i+1], ports[3*i+2], peers, members, more)
-		return strings.Replace(text, "  static:\n", "  static:\n    - {id: j1, domain: as.jet, host: "+jet+"}\n", 1)
-	}
-	key := harness.WithFile("peer.key", peerKey())
-	get := func(port int, tenant string) int {
+	text := strings.Replace(pairConf(members, more),
+		"  static:\n", "  static:\n    - {id: j1, domain: as.jet, host: "+jet+"}\n", 1)
+	get := func(at *harness.Node, tenant string) int {
 		t.Helper()
-		req, err := http.NewRequest("GET", "http://"+harness.Loopback(port)+"/?tenant="+tenant, nil)
+		req, err := http.NewRequest("GET", "http://"+at.HTTP+"/?tenant="+tenant, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,31 +52,32 @@ tenants:
 		res.Body.Close()
 		return res.StatusCode
 	}
-	a := harness.Start(t, conf(0, nil), key)
+	a, b := newPair(t)
+	a.Start(text)
 	for range 3 {
-		if status := get(ports[0], "acme.com"); status != http.StatusOK {
+		if status := get(a, "acme.com"); status != http.StatusOK {
 			t.Fatalf("a answers %d", status)
 		}
 	}
 	directory.Close()
-	b := harness.Start(t, conf(1, []int{ports[2]}), key)
+	b.Start(text)
 	harness.EventuallyNil(t, "b hears of the tenant", func() error {
 		if n := b.Metric("jetway_directory_from_peers_total"); n != "1" {
 			return fmt.Errorf("%q", n)
 		}
 		return nil
 	})
-	if status := get(ports[3], "acme.com"); status != http.StatusOK {
+	if status := get(b, "acme.com"); status != http.StatusOK {
 		t.Errorf("b answers %d for a tenant that its peer knows", status)
 	}
-	if status := get(ports[3], "other.com"); status != http.StatusServiceUnavailable {
+	if status := get(b, "other.com"); status != http.StatusServiceUnavailable {
 		t.Errorf("b answers %d for a tenant that nobody could ask for", status)
 	}
 	if out, code := command(t, "explain", "GET", "http://as.example.com/?tenant=acme.com", "--admin", b.Admin); code != 0 || !strings.Contains(out, "received from a peer") || !strings.Contains(out, "as.jet") {
 		t.Errorf("explain exits with %d: %s", code, out)
 	}
 	harness.EventuallyNil(t, "both show the figure of the installation", func() error {
-		for _, j := range []*harness.Jetway{a, b} {
+		for _, j := range []*harness.Node{a, b} {
 			var v struct {
 				Top []struct {
 					ID       int

@@ -23,7 +23,7 @@ func TestUpgrade(t *testing.T) {
 		stalls := w.stalls()
 		l := w.rawLoad()
 		for _, h := range []*host{active, other} {
-			l.wait(t, 50)
+			l.More(t, 50)
 			old := h.guard.jetway(t)
 			if out, err := h.command("upgrade"); err != nil {
 				t.Fatalf("%s: %s", h.name, out)
@@ -37,8 +37,8 @@ func TestUpgrade(t *testing.T) {
 			}
 			harness.Eventually(t, "the old process has ended", func() bool { return !harness.Running(old) })
 		}
-		l.wait(t, 50)
-		done, slowest, failed := l.end()
+		l.More(t, 50)
+		done, slowest, failed := end(l)
 		t.Logf("%d requests, slowest %v more than usual", done, slowest.Round(time.Millisecond))
 		if w.stalls() != stalls && !harness.Long() {
 			t.Log("the machine was paused for so long that guard believed Jetway was dead")

@@ -112,9 +112,8 @@ func newWorld(t testing.TB, s setup) *world {
 			w.members = append(w.members, w.startMember(fmt.Sprintf("w%d", i+1), 9001+i))
 		}
 	}
-	key := peerKey()
 	for i := range w.hosts {
-		w.hosts[i] = w.newHost(i, key)
+		w.hosts[i] = w.newHost(i)
 	}
 	for _, h := range w.hosts {
 		h.start()
@@ -287,7 +286,7 @@ func (w *world) startMember(name string, port int) *nsMember {
 
 func (m *nsMember) close() { m.server.Close() }
 
-func (w *world) newHost(i int, key string) *host {
+func (w *world) newHost(i int) *host {
 	h := &host{w: w, name: fmt.Sprintf("lb%d", i+1), ns: fmt.Sprintf("lb%d", i+1), ip: fmt.Sprint(w.net, i+1)}
 	dir := filepath.Join(w.dir, h.name)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -338,7 +337,9 @@ services:
 	if w.prepare != nil {
 		text = w.prepare(w, h)
 	}
-	for name, content := range map[string]string{"loadbalancer.conf": text, "peer.key": key, "cookie.key": key, "gossip.key": gossipKey} {
+	files := map[string]string{"loadbalancer.conf": text,
+		"peer.key": harness.PeerKey, "cookie.key": harness.PeerKey, "gossip.key": harness.PeerKey}
+	for name, content := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			w.t.Fatal(err)
 		}

@@ -16,30 +16,23 @@ import (
 func TestZones(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
-	key := harness.WithFile("peer.key", peerKey())
-	static, peers := "", [2]int{harness.FreePort(t), harness.FreePort(t)}
+	static, balancers := "", harness.NewPeers(t, 2).Nodes
 	for _, zone := range []string{"a", "b"} {
 		static += fmt.Sprintf("    - {domain: shop, id: %s1, zone: %s, host: 127.0.0.1, http: %d}\n", zone, zone, harness.StartMember(t, zone+"1", nil).Port)
 	}
-	var balancers []*harness.Jetway
-	var ports []int
 	for i, zone := range []string{"a", "b"} {
-		ports = append(ports, harness.FreePort(t))
-		balancers = append(balancers, harness.Start(t, fmt.Sprintf(`loadbalancer:
-  name: %s
+		balancers[i].Start(fmt.Sprintf(`loadbalancer:
   zone: %s
-  listeners: [{address: "127.0.0.1:%d", public_port: 80}]
-  admin: {address: "127.0.0.1:%d"}
-standby: {listen: "127.0.0.1:%d", peers: ["127.0.0.1:%d"], key_file: peer.key}
+  listeners: [{address: "@HTTP", public_port: 80}]
 membership:
   static:
 %sservices: {shop: {hosts: ["*"], domains: {shop: {}}}}
-`, zone, zone, ports[i], harness.FreePort(t), peers[i], peers[1-i], static), key))
+`, zone, static))
 	}
 	// near sends 20 requests through load balancer i, and returns how many stay in its zone.
 	near := func(i int) (n int) {
 		for range 20 {
-			r, err := http.Get(fmt.Sprintf("http://127.0.0.1:%d/", ports[i]))
+			r, err := http.Get("http://" + balancers[i].HTTP)
 			if err != nil {
 				t.Fatal(err)
 			}
