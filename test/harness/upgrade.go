@@ -51,7 +51,13 @@ func (j *Jetway) KillAll() {
 // InstallBinary puts a copy of the program at a path, as an installation does.
 func InstallBinary(t testing.TB, path string) {
 	t.Helper()
-	program, err := os.ReadFile(Binary(t))
+	InstallCopy(t, path, Binary(t))
+}
+
+// InstallCopy is InstallBinary for any program, such as that of LastRelease.
+func InstallCopy(t testing.TB, path, from string) {
+	t.Helper()
+	program, err := os.ReadFile(from)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,6 @@
 package orders
 
 import (
-	"os"
 	"path/filepath"
 	"testing"
 
@@ -13,20 +12,13 @@ func TestLastRelease(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	_, last := harness.LastRelease(t)
-	install := func(t *testing.T, b *balancer, from string) {
-		program, err := os.ReadFile(from)
-		if err != nil {
-			t.Fatal(err)
-		}
-		harness.Install(t, b.program, program)
-	}
 	// begin starts the first load balancer with the last release.
 	begin := func(t *testing.T, sites ...string) *table {
 		t.Parallel()
 		f := newFleet(t, sites...)
 		x := &table{fleet: f, a: f.all[0], b: f.all[len(sites)-1], last: map[string]int{}}
 		x.a.program = filepath.Join(t.TempDir(), "jetway")
-		install(t, x.a, last)
+		harness.InstallCopy(t, x.a.program, last)
 		f.start()
 		return x
 	}
@@ -53,7 +45,7 @@ func TestLastRelease(t *testing.T) {
 				give(x, at, x.all...)
 			}
 			x.a.KillAll()
-			install(t, x.a, harness.Binary(t))
+			harness.InstallCopy(t, x.a.program, harness.Binary(t))
 			x.a.restart(t)
 			x.settle()
 			x.holds(x.all...)
@@ -77,7 +69,7 @@ func TestLastRelease(t *testing.T) {
 		x := begin(t, "eu")
 		for _, program := range []string{harness.Binary(t), last, harness.Binary(t)} {
 			give(x, x.a, x.a)
-			install(t, x.a, program)
+			harness.InstallCopy(t, x.a.program, program)
 			x.a.upgrade(t)
 			x.await(x.a)
 		}
@@ -90,7 +82,7 @@ func TestLastRelease(t *testing.T) {
 		for _, program := range []string{harness.Binary(t), last, harness.Binary(t)} {
 			give(x, x.a, x.a)
 			x.a.Stop()
-			install(t, x.a, program)
+			harness.InstallCopy(t, x.a.program, program)
 			x.a.restart(t)
 			x.holds(x.a)
 		}

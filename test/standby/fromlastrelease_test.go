@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -24,13 +23,13 @@ func TestUpgradeFromLastRelease(t *testing.T) {
 		p := startLastPair(t)
 		loads := []*harness.Load{p.load(0), p.load(1)}
 		for i, j := range p.both {
-			p.install(i, harness.Binary(t))
+			harness.InstallBinary(t, p.programs[i])
 			if out, err := j.Upgrade(t); err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}
 			p.awaitWarm()
 			for _, l := range loads {
-				l.Reach(t, l.Done.Load()+200)
+				l.More(t, 200)
 			}
 		}
 		p.expectBill(loads...)
@@ -41,10 +40,10 @@ func TestUpgradeFromLastRelease(t *testing.T) {
 		for i, j := range p.both {
 			l := p.load(1 - i)
 			j.Stop()
-			p.install(i, harness.Binary(t))
+			harness.InstallBinary(t, p.programs[i])
 			j.StartAgain(t)
 			p.awaitWarm()
-			l.Reach(t, l.Done.Load()+200)
+			l.More(t, 200)
 			l.StopClean(t)
 			loads = append(loads, l)
 		}
@@ -55,9 +54,8 @@ func TestUpgradeFromLastRelease(t *testing.T) {
 // lastPair is two peers that have begun with the last release.
 type lastPair struct {
 	t        *testing.T
-	both     [2]*harness.Jetway
+	both     []*harness.Node
 	programs [2]string
-	ports    [2]int
 	sessions [][2]string // cookie and member
 }
 
@@ -76,15 +74,15 @@ func startLastPair(t *testing.T) *lastPair {
 			c.Send("HTTP/1.1 200 OK\r\n" + cookie + "Content-Length: 2\r\n\r\n" + name)
 		}).Port))
 	}
-	peers, key := [2]int{harness.FreePort(t), harness.FreePort(t)}, harness.WithFile("peer.key", peerKey())
-	for i, name := range []string{"a", "b"} {
-		p.programs[i], p.ports[i] = filepath.Join(t.TempDir(), "jetway"), harness.FreePort(t)
-		p.install(i, last)
-		conf := pairConf(name, p.ports[i], harness.FreePort(t), peers[i], []int{peers[1-i]}, members, "        affinity: {mode: learn}\n")
-		p.both[i] = harness.Start(t, conf, key, harness.WithProgram(p.programs[i]), harness.Unready())
+	p.both = harness.NewPeers(t, 2).Nodes
+	text := pairConf(members, "        affinity: {mode: learn}\n")
+	for i, n := range p.both {
+		p.programs[i] = filepath.Join(t.TempDir(), "jetway")
+		harness.InstallCopy(t, p.programs[i], last)
+		n.Start(text, harness.WithProgram(p.programs[i]), harness.Unready())
 	}
 	p.awaitWarm()
-	c := harness.Dial(t, harness.Loopback(p.ports[0]))
+	c := harness.Dial(t, p.both[0].HTTP)
 	for range 12 {
 		c.Send("GET /login HTTP/1.1\r\nHost: as.example.com\r\n\r\n")
 		a, err := c.Await("GET", harness.ClientTimeout)
@@ -96,14 +94,6 @@ func startLastPair(t *testing.T) *lastPair {
 	c.Close()
 	harness.Eventually(t, "the peer has the sessions", func() bool { return p.both[1].Metric("jetway_sessions") == "12" })
 	return p
-}
-
-func (p *lastPair) install(i int, from string) {
-	program, err := os.ReadFile(from)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	harness.Install(p.t, p.programs[i], program)
 }
 
 func (p *lastPair) awaitWarm() {
@@ -124,7 +114,7 @@ func (p *lastPair) awaitWarm() {
 // load has a client for each session.
 func (p *lastPair) load(at int) *harness.Load {
 	l := harness.StartLoadOf(p.t, len(p.sessions), 0, func(ctx context.Context, l *harness.Load, client int) error {
-		conn, err := net.Dial("tcp", harness.Loopback(p.ports[at]))
+		conn, err := net.Dial("tcp", p.both[at].HTTP)
 		if err != nil {
 			return err
 		}
