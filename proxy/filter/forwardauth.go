@@ -24,7 +24,10 @@ type ForwardAuth struct {
 	// than that of resolv.conf, or a silent first name server fails new connections. Four headers repeat the client's URL, so a service that allows 16 KiB refuses one of 4 KiB
 	URL string `key:"url,optional" is:"URL" query:"named"`
 	// in place of `url`: a domain of which Jetway asks up to three members. Its health checks, weights and keys for connections count, but not its `affinity`, `retry`, `timeouts`, limits, guards or filters,
-	// and only a failed connection counts against a member. Backup members decide too, so **one that responds with 200 to everything lets all clients in**. So does such a port in `port_mapping`, unless all members have their own ports for some listener; otherwise Jetway asks at those of the client's listener. They get the client's `Host`, which can be any own host or name below a wildcard.
+	// and only a failed connection counts against a member. Jetway never asks a backup member.
+	// A port in `port_mapping` that responds with 200 to everything lets all clients in, unless all members have their
+	// own ports for some listener; otherwise Jetway asks at those of the client's listener.
+	// They get the client's `Host`, which can be any own host or name below a wildcard.
 	// They must not answer an unknown one with 2xx, as Caddy does if its site has a name
 	Domain string `key:"domain,optional" is:"name"`
 	// with `domain`: its sub-domain
