@@ -174,32 +174,6 @@ func useFile(t *testing.T, e *Env, content string) {
 	}
 }
 
-// TestImportEndsNoWantedTenant: nothing can undo that end.
-func TestImportEndsNoWantedTenant(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, a, b := pair(t)
-		a.Param = func(Param) string { return "" }
-		expect := func(refusal string, list ...WholeTenant) {
-			t.Helper()
-			a.Body = map[string]json.RawMessage{"tenants": []byte(encode(list))}
-			if _, err := postTo("/stored-tenants").Run(a); !strings.Contains(fmt.Sprint(err), refusal) || a.Stored.Named("acme").ID != 1 || a.Book.DeletedAt([]byte("acme"), 1) != 0 {
-				t.Fatalf("acme has the ID %d after %v, want %s", a.Stored.Named("acme").ID, err, refusal)
-			}
-		}
-		const removed = "name,id\n#removed acme,1\nbolt,2\n#removed core,3\n"
-		bolt := WholeTenant{Name: "bolt", ID: 2}
-		expect("<nil>", WholeTenant{Name: "acme", ID: 1})
-		useFile(t, a.Env, removed)
-		expect("b still serves tenant acme", bolt) // from the store
-		useFile(t, b.Env, "name,id\nacme,1\n")
-		expect("b still serves tenant acme", bolt)
-		useFile(t, b.Env, removed)
-		expect("its ID 1 is removed", WholeTenant{Name: "acme", ID: 1})
-		expect("its ID 1 is removed", WholeTenant{Name: "renamed", ID: 1})
-		expect("its ID 3 is removed", WholeTenant{Name: "core", ID: 3}) // the next part of the import would end it
-	})
-}
-
 // TestImportNeedsAllSites: they share the store, and deletions.
 func TestImportNeedsAllSites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -42,7 +42,6 @@ type keyring struct {
 	fileKeys        [][]byte     // those of key_file when it was last applied
 	lastKeys        [][]byte     // those of ring at the last noteChanges or use
 	edit            *waitingEdit // nil: there is none
-	changes         uint64       // how many steps noteChanges has seen
 	removed         []string     // see removedkeys.go
 	savedRemoved    string       // likewise
 	savedText       string       // content of the copy at storedPath; empty: there is none

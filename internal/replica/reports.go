@@ -51,7 +51,7 @@ func (r *Reports[T]) OfPeers() []Report[T] {
 	for _, e := range entries {
 		p := Report[T]{Node: e.key, ConnectedSince: r.peers.ConnectedSince(e.key), Age: r.Lifetime - e.expires.Sub(now)}
 		p.Clock = e.stamp.Time().Add(p.Age)
-		if json.Unmarshal([]byte(e.value.String()), &p.Value) == nil { // otherwise another version of Jetway has published it
+		if json.Unmarshal([]byte(e.value), &p.Value) == nil { // otherwise another version of Jetway has published it
 			list = append(list, p)
 		}
 	}

@@ -69,7 +69,7 @@ func (e *entry) appendTo(b []byte) []byte {
 	w.Uint(uint64(e.Number))
 	w.Uint(uint64(uint32(e.Step)))
 	w.Uint(e.Nonce)
-	w.Uint(number(e.Ended) | uint64(e.table.Reach)<<1) // an earlier release must know how far to pass a new kind on
+	w.Uint(number(e.Ended) | uint64(e.table.Reach)<<1) // a peer that lacks a kind must know how far to pass it on
 	return w.Bytes
 }
 
