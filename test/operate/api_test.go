@@ -198,7 +198,7 @@ func TestEveryEndpoint(t *testing.T) {
 	f("POST", "/api/v1/cache/purge", "", 422, "or else all")
 	f("POST", "/api/v1/cache/purge?host=https://a.test", "", 422, "no host name")
 	f("POST", "/api/v1/cache/purge?tenant=acme%0D", "", 422, "no name of a tenant")
-	f("POST", "/api/v1/cache/purge?tenant=acme&all=1", "", 200, `"removed": 0`)
+	f("POST", "/api/v1/cache/purge?tenant=acme&all=1", "", 422, "or else all")
 	f("POST", "/api/v1/cache/purge?tenant=acme&all=true", "", 422, "or else all")
 	f("POST", "/api/v1/cache/purge?tenant=acme&prefix=/a", "", 200, `"removed": 0`)
 	f("POST", "/api/v1/api-keys/nothing/revoke", "", 422, "no hash")
