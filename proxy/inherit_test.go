@@ -81,13 +81,13 @@ func guardOf(levels []levelModel, key, method, path string) string {
 		return ""
 	}
 	for i := first; i < len(levels); i++ {
+		if valueFrom(levels[first:]) == "off" && valueFrom(levels[i:]) != "off" {
+			continue
+		}
 		for _, r := range slices.SortedStableFunc(slices.Values(levels[i].rules), moreSpecific) {
 			if r.matches(method, path) && r.keys[key] != "" {
 				return r.keys[key]
 			}
-		}
-		if levels[i].keys[key] != "" {
-			break
 		}
 	}
 	return valueFrom(levels)
@@ -98,19 +98,11 @@ func userKey(name string) string { return "{users: ['" + name + ":" + secretHash
 func randomLevels(random *rand.Rand) []levelModel {
 	oneOf := func(list ...string) string { return list[random.IntN(len(list))] }
 	levels := make([]levelModel, 3)
-	isOff := map[string]bool{} // a level that repeats an inherited "off" says nothing new
-	for i := range slices.Backward(levels) {
+	for i := range levels {
 		l := &levels[i]
 		l.keys = map[string]string{
 			"basic_auth":   oneOf("", "", "", "", "", "off", userKey("ann")),
 			"forward_auth": oneOf("", "", "", "", "", "off", "LOGIN"),
-		}
-		for key, value := range l.keys {
-			if value == "off" && isOff[key] {
-				delete(l.keys, key)
-			} else if value != "" {
-				isOff[key] = value == "off"
-			}
 		}
 		for range random.IntN(2) * random.IntN(7) {
 			r := []guardModel{{}, {prefix: "/a"}, {prefix: "/a"}, {prefix: "/a/b"}, {prefix: "/a/b/c"}, {path: "/a/b"},

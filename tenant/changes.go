@@ -54,6 +54,26 @@ func (r *Resolver) sitesOfPlan(name string) []string {
 	return nil
 }
 
+// CheckAllowFrom returns an error if a change of plan opens a tenant to all clients. own has its settings, and can be nil.
+func (r *Resolver) CheckAllowFrom(tenant, from, to string, own *Own) error {
+	keepsOut := func(plan string) bool {
+		p := r.PlanNamed(plan)
+		return p != nil && len(p.AllowFrom) > 0 && !p.AllowFromDryRun
+	}
+	if !keepsOut(from) || keepsOut(to) || r.plans.byTenantName[tenant] != nil || own != nil && own.has(keyAllowFrom) {
+		return nil
+	}
+	return fmt.Errorf("plan %s keeps clients away from tenant %s by allow_from, and the plan %s would end that; "+
+		`first run "jetway tenants set %[2]s --set allow_from=LIST", with 0.0.0.0/0,::/0 to let all clients in`,
+		from, tenant, text.Quote(to))
+}
+
+// OwnOf returns valid settings as CheckAllowFrom takes them.
+func OwnOf(settings string) *Own {
+	own, _ := parseOwn(settings)
+	return own
+}
+
 // MayReplace reports whether s may take the place of another state. Only Active ends a suspension.
 func (s State) MayReplace(old State) bool { return old != Suspended || s == Suspended || s == Active }
 

@@ -42,7 +42,7 @@ func (r entryRules) apply(old tenant.Entry, next *tenant.Entry) (err error) {
 	if err := r.tenants.CheckResidency(name, old.Plan, next.Plan); err != nil && !r.isPaused(name) {
 		return err
 	}
-	return nil
+	return r.tenants.CheckAllowFrom(name, old.Plan, next.Plan, tenant.OwnOf(next.Settings))
 }
 
 func errSuspended(name string) error {

@@ -54,7 +54,7 @@ func (d *decoder) withGuardsAbove(levels []*block, users, service []*clusterAt) 
 	}
 	for at := d.levelOfRules(levels[:len(levels)-1]); at >= 0; at = d.levelOfRules(levels[:at]) {
 		above := &levels[at].Filters
-		kinds, before := filter.ByAll&^changedKinds(above, own), len(list)
+		kinds, before := filter.ByAll&^liftedKinds(above, own), len(list)
 		if !slices.ContainsFunc(above.Rules, func(r filter.Rule) bool { return mayLeadToGuard(&r, service) }) {
 			kinds &^= filter.ByRoute
 		}
@@ -75,18 +75,11 @@ func (d *decoder) withGuardsAbove(levels []*block, users, service []*clusterAt) 
 	return list
 }
 
-// changedKinds returns the guards for which a lower level has its own value. That counts more than the rules above it.
-func changedKinds(above, below *filter.Config) (kinds filter.Kinds) {
-	note := func(kind filter.Kinds, key string, differs bool) {
-		if differs || slices.Contains(below.Off, key) && !slices.Contains(above.Off, key) {
-			kinds |= kind
-		}
-	}
-	note(filter.ByCredential, "credential", below.Credential != above.Credential)
-	note(filter.ByBasicAuth, "basic_auth", below.BasicAuth != above.BasicAuth)
-	note(filter.ByForwardAuth, "forward_auth", below.ForwardAuth != above.ForwardAuth)
-	note(filter.ByRefusal, "respond", below.Respond != above.Respond && below.Refuses())
-	return kinds
+// liftedKinds returns the guards that a lower level switches off. Its other values do not outrank the rules above it,
+// just as they do not if it has no rules.
+func liftedKinds(above, below *filter.Config) filter.Kinds {
+	lifted := slices.DeleteFunc(slices.Clone(below.Off), func(key string) bool { return slices.Contains(above.Off, key) })
+	return (&filter.Rule{Filters: filter.Config{Off: lifted}}).Gives()
 }
 
 // guardsOfRule returns a rule of a list with only some kinds of its guards; nil: the users need nothing of it.

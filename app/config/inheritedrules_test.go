@@ -55,7 +55,7 @@ func TestGuardsOfRulesAbove(t *testing.T) {
 	f(admin, "rules: off", 0)
 	f(admin, "rules: off, domains: {d: {"+own+"}}", 0)
 	f(admin, "forward_auth: off, "+own, 0)
-	f(admin, "LOGIN, "+own, 0)
+	f(admin, "LOGIN, "+own, 1)
 
 	const mgt = "{path: /m, sub_domain: mgt}, {path: /m, methods: [GET], sub_domain: worker}"
 	domains := func(keys string) string {

@@ -86,7 +86,7 @@ func (c *Call) watchImport(list []WholeTenant) func(*importNotes) {
 				notes.add("have a new place", name, strings.Join(table.ProtectionLostByEntry(was, &is, len(hostsOf(c.Stored.Named(name))) > 0), "; "))
 			}
 			if s := list[i].State; s != nil && *s < c.Book.Of([]byte(name), is.ID).StateIn("").State {
-				notes.add("keep a stricter state", name, fmt.Sprintf(`"jetway tenants state %s %s" ends it`, name, s))
+				notes.add("keep a stricter state", name, fmt.Sprintf(`"jetway tenants state %s active" ends it`, name))
 			}
 		}
 	}

@@ -400,7 +400,7 @@ func changeTenant(c *Call, in *tenantChange) (*TenantResult, error) {
 			}
 		}
 		err = cmp.Or(c.checkGuardsFollow(before.Name, t.Name), fields.apply(c, t),
-			fields.changeSettings(c, t, in.isWhole), fields.checkState(c, t))
+			fields.changeSettings(c, t, in.isWhole), c.changeSettings(t, in.Set), fields.checkState(c, t))
 		if err == nil && fields.Plan != nil {
 			err = c.setPlan(t, *fields.Plan, false)
 		}
@@ -408,7 +408,7 @@ func changeTenant(c *Call, in *tenantChange) (*TenantResult, error) {
 			return err
 		}
 		noteLists(t, fields.Hosts, fields.IssuerIDs)
-		return c.changeSettings(t, in.Set)
+		return nil
 	}, nil, func(t *stored.Tenant) {
 		if name != oldName {
 			c.Renamed(oldName, t.ID)

@@ -115,6 +115,9 @@ func (e *Env) setPlan(t *stored.Tenant, given string, isNew bool) error {
 			return conflict(inField("plan", err))
 		}
 	}
+	if err := tenants.CheckAllowFrom(t.Name, was, plan, tenant.OwnOf(t.Entry().Settings)); err != nil {
+		return conflict(inField("plan", err))
+	}
 	t.SetPlan(plan)
 	return nil
 }
@@ -144,19 +147,22 @@ func (e *Env) replaceSettings(t *stored.Tenant, s *tenant.Settings) error {
 	return nil
 }
 
-// changeSettings changes the settings that the body of a call names. In place of an object, null removes all. A whole
-// tenant also loses those that it does not name, except allow_from.
+// changeSettings changes the settings that the body of a call names. A whole tenant also loses those that it does not
+// name, except allow_from. Otherwise null in place of an object removes all.
 func (in *tenantFields) changeSettings(c *Call, t *stored.Tenant, isWhole bool) error {
 	given := string(c.Body["settings"])
 	isObject := strings.HasPrefix(given, "{")
-	if in.Settings == nil || given != "" && !isObject {
+	if in.Settings == nil || given != "" && !isObject && !isWhole {
 		return c.replaceSettings(t, in.Settings)
 	}
 	if err := c.checkSettings(in.Settings); err != nil {
 		return err
 	}
 	if isWhole {
-		t.SetSettings(tenant.KeepAllowFrom(t.Entry().Settings, ""))
+		t.ReduceSettings(tenant.KeepAllowFrom(t.Entry().Settings, ""))
+	}
+	if !isObject {
+		given = in.Settings.Text()
 	}
 	return inField("settings", t.ChangeSettings(given))
 }

@@ -181,6 +181,11 @@ func (t *Tenant) SetSettings(text string) {
 	t.noteList(markSetting)
 }
 
+// ReduceSettings removes the settings that a valid text lacks. Those that only a load balancer which is cut off has stay.
+func (t *Tenant) ReduceSettings(text string) {
+	tenant.SplitSettings(text, func(key, value string) { t.set(markSetting+key, value, true) })
+}
+
 // ChangeSettings changes the keys that a text names, as tenant.ChangeSettings does. A load balancer that is cut off can change others.
 func (t *Tenant) ChangeSettings(changes string) error {
 	text, err := tenant.ChangeSettings(t.settings(), changes)

@@ -20,7 +20,7 @@ func startBound(t *testing.T, directory string, opts ...harness.Option) *balance
 tenants:
   directory: {%s}
   identify: [{host: "{tenant}.app.test"}]
-  plans: {free: {}, eu-small: {}, eu-large: {}}
+  plans: {free: {}, eu-small: {}, eu-large: {}, closed: {allow_from: [127.0.0.1]}}
   residency: [{sites: [eu], plans: [eu-small, eu-large]}]
 services:
   app: {hosts: ["*.app.test"], health: {type: none}, members: ["127.0.0.1:%d"]}
@@ -72,9 +72,16 @@ func TestCallsLiftNoGuard(t *testing.T) {
 	f(acme, `{}`, 200, "127.0.0.1", `"tenant_rate":70`, "!daily_quota")
 	f("PUT /tenants/acme", `{"plan": "free"}`, 200, "127.0.0.1", "!tenant_rate")
 	f("PUT /tenants/acme", `{"plan": "free", "settings": {"tenant_rate": 70}}`, 200, "127.0.0.1", `"tenant_rate":70`)
+	f("PUT /tenants/acme", `{"plan": "free", "settings": null}`, 200, "127.0.0.1", "!tenant_rate")
+	f(acme, `{"set": ["tenant_rate=70"]}`, 200)
 	f("PUT /tenants/acme", `{}`, 422, `"field":"plan"`)
 	f(acme, `{"settings": {"allow_from": []}}`, 200, "!127.0.0.1", `"tenant_rate":70`)
 	f(acme, `{"settings": null}`, 200, "!tenant_rate")
+
+	f(acme, `{"plan": "closed"}`, 200)
+	f(acme, `{"plan": "free"}`, 409, `"field":"plan"`)
+	f(imports, `{"tenants": [{"name": "acme", "plan": "free"}]}`, 409)
+	f(acme, `{"plan": "free", "set": ["allow_from=0.0.0.0/0,::/0"]}`, 200)
 
 	f(acme, `{"state": "suspended"}`, 200)
 	for _, milder := range []string{`"read-only"`, `"maintenance"`, `""`, `null`} {
