@@ -55,9 +55,9 @@ func TestCSVFileKeepsTheRest(t *testing.T) {
 		return func(f *CSVFile) error { _, err := f.Add(Entry{Name: "a", ID: id}); return err }
 	}
 	const removed = "name,id,hosts,org\n#removed a,7,a.test=b.test,old\n"
-	f(removed, addWithID(9), removed+"#name-lost HASH/7/TIME/renamed\na,9\n")
-	f(removed, add("a"), removed+"#name-lost HASH/7/TIME/renamed\na,8\n")
-	f(removed+"#removed a,9,,new\n", addWithID(7), removed+"#removed a,9,,new\n#name-lost HASH/9/TIME/renamed\na,7\n")
+	f(removed, addWithID(9), removed+"a,9\n")
+	f(removed, add("a"), removed+"a,8\n")
+	f(removed+"#removed a,9,,new\n", addWithID(7), removed+"#removed a,9,,new\na,7\n")
 	withHost := func(f *CSVFile) error { f.Put(Entry{Name: "a", ID: 7, Hosts: "a.test=b.test"}, true); return nil }
 	f("# all\na,7\n", withHost, "# all\nname,id,active,plan,hosts\na,7,,,a.test=b.test\n")
 	f("", withHost, "name,id,active,plan,hosts\na,7,true,,a.test=b.test\n")

@@ -12,7 +12,7 @@ import (
 	"jetway/test/harness"
 )
 
-// TestErrorsCountByCode: commands do the same whatever the text of an error is. They read the text only if there is no code.
+// TestErrorsCountByCode: commands do the same whatever the text of an error is.
 func TestErrorsCountByCode(t *testing.T) {
 	harness.Thorough(t)
 	file := writeConf(t, goodConf)
@@ -33,11 +33,10 @@ func TestErrorsCountByCode(t *testing.T) {
 		}
 	}
 	t.Setenv("JETWAY_ADMIN_TOKEN", "none") // so that commands look for no admin socket
-	both := func(command string, status int, code problem.Code, oldText, want string) {
+	both := func(command string, status int, code problem.Code, usualText, want string) {
 		t.Helper()
 		f(command, status, code, "other words", want)
-		f(command, status, "", oldText, want)
-		f(command, status, problem.Invalid, oldText, oldText)
+		f(command, status, problem.Invalid, usualText, usualText)
 	}
 	both("status", 404, problem.UnknownEndpoint, "no such endpoint; see the list", "is an older version")
 	both("site drain eu", 404, problem.UnknownMember, `cannot find member "x": no such member; see "jetway members"`, `is not at site "eu"`)

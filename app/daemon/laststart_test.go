@@ -97,7 +97,7 @@ func TestLoadStart(t *testing.T) {
 	f(broken, tenants, "runs", "lb.conf:9")
 	f(broken, tenants, "stopped", "lb.conf:9")
 	f("", tenants, "other boot", "the file is empty")
-	f("\x00\x00\x00", tenants, "runs", "not allowed") // as after a power failure
+	f("\x00\x00\x00", tenants, "runs", "zero byte") // as after a power failure
 
 	conf = strings.Replace(conf, "  name: lb1\n", "  name: lb1\n  apply_large_changes: true\n", 1)
 	f(smaller, tenants, "runs", "")

@@ -28,7 +28,7 @@ func TestOldDomainInDoubt(t *testing.T) {
 }
 
 func TestRefusalNamesClusterWithoutMember(t *testing.T) {
-	for lacking, want := range map[string]string{"new/mgt": "no member of new/mgt is up", "": "no member of new is up"} {
+	for lacking, want := range map[string]string{"new/mgt": "no member of new/mgt is up", "new/worker": "no member of new/worker is up"} {
 		answers := []Answer{{Plan: Plan{From: map[string]string{"app": "old"}, Lacking: lacking}}}
 		if _, err := commonPlan(&Order{To: "new"}, answers); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)

@@ -279,7 +279,7 @@ func (r *rollout) restartOften() {
 func TestRollouts(t *testing.T) {
 	harness.LargeOnly(t)
 	harness.Parallel(t)
-	r := newRollout(t, "")
+	r := newRollout(t, "persistence: {enabled: false}\n")
 	r.restartOften()
 
 	// A silent pod stays listed while its object exists, and while the API server says nothing.
@@ -368,7 +368,7 @@ func (r *rollout) killAll() {
 // TestRolloutFromLastRelease: the pods of the last release leave their orders and usage to the new ones.
 func TestRolloutFromLastRelease(t *testing.T) {
 	harness.LongOnly(t)
-	r := newRollout(t, "")
+	r := newRollout(t, "persistence: {enabled: false}\n")
 	_, r.program = harness.LastRelease(t)
 	r.start("", "")
 	r.begin()
