@@ -1,7 +1,6 @@
 package tenant
 
 import (
-	"regexp"
 	"testing"
 )
 
@@ -18,7 +17,7 @@ func TestCSVFileKeepsTheRest(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := file.Text()
-		if got = regexp.MustCompile(`[0-9a-f]{16}/(\d+)/\S+Z`).ReplaceAllString(got, "HASH/$1/TIME"); err != nil || got != after {
+		if err != nil || got != after {
 			t.Errorf("%q became %q, want %q; %v", before, got, after, err)
 		}
 	}

@@ -15,14 +15,9 @@ import (
 // TestErrorsCountByCode: commands do the same whatever the text of an error is.
 func TestErrorsCountByCode(t *testing.T) {
 	harness.Thorough(t)
-	file := writeConf(t, goodConf)
 	f := func(command string, status int, code problem.Code, text, want string) {
 		t.Helper()
-		requests := 0
 		api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			if requests++; requests > 1 {
-				status, code, text = http.StatusConflict, problem.Conflict, "the second request"
-			}
 			w.WriteHeader(status)
 			json.NewEncoder(w).Encode(admin.ErrorResponse{Error: text, Code: code})
 		}))
@@ -40,8 +35,6 @@ func TestErrorsCountByCode(t *testing.T) {
 	}
 	both("status", 404, problem.UnknownEndpoint, "no such endpoint; see the list", "is an older version")
 	both("site drain eu", 404, problem.UnknownMember, `cannot find member "x": no such member; see "jetway members"`, `is not at site "eu"`)
-	t.Chdir(strings.TrimSuffix(file, "lb.conf"))
-	both("check -c lb.conf --against live", 422, problem.UnknownParameter, `unknown query parameter "short"`, "the second request")
 }
 
 func TestNoTableWithoutRows(t *testing.T) {

@@ -57,16 +57,6 @@ func (s *site) get(path string) string {
 	return body
 }
 
-func (s *site) ask(header string) string {
-	c := harness.Dial(s.t, harness.Loopback(s.port))
-	c.Send("GET / HTTP/1.1\r\nHost: a.test\r\n" + header + "\r\n")
-	a, err := c.Await("GET", harness.ClientTimeout)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return string(a.Head) + string(a.Body)
-}
-
 func (s *site) file(name string) string {
 	text, _ := os.ReadFile(filepath.Join(s.dir, name))
 	return string(text)
