@@ -168,6 +168,7 @@ func TestInheritedGuards(t *testing.T) {
 	t.Parallel()
 	const (
 		big   = `limits: {body: 1GiB}`
+		strip = `url_rewrite: {replace_prefix_match: /}`
 		admin = `{path_prefix: /admin, basic_auth: users}, `
 		paid  = `{path_prefix: /export, plans: [gold]}, {path_prefix: /export, respond: 402}, `
 
@@ -197,6 +198,8 @@ func TestInheritedGuards(t *testing.T) {
 		{`{path_prefix: /a, domain: sec}, {path: /a/b, domain: web}`, "acme.app.test/a/b", "200"},
 		{`{path_prefix: /old, url_rewrite: {replace_prefix_match: /}}, ` + admin + `{path: /admin/up, ` + big + `}`,
 			"acme.app.test/old/admin/up", "404"},
+		{`{basic_auth: users}, {path_prefix: /a, basic_auth: off}, {path_prefix: /a/b, ` + strip + `}`,
+			"acme.app.test/a/b/secret", "401"},
 		{`{basic_auth: users}, {path: /to, basic_auth: off, url_rewrite: {replace_full_path: /up}}, {path: /up, ` + big + `}`,
 			"acme.app.test/to", "200"},
 	} {

@@ -76,6 +76,7 @@ type Exchange struct {
 	memberFields int            // in Response: how many of the headers were there before all filters
 	rule         *rule          // nil: none
 	seeks        Kinds          // while inherit runs: those that no rule has given so far
+	seeksNoLift  bool           // it runs for a rule with a rewrite, which can lead out of what a wider rule opens
 	level        int            // the Inherited of the rules that the running search takes
 	fellThrough  bool           // a redirect has let the request pass, because it is for the target
 	looksAround  bool           // while LeadsElsewhere runs

@@ -136,6 +136,7 @@ func (r *Rule) IsExceptionTo(refusal *Rule) bool {
 // heritage is what a rule in use needs to give and take guards.
 type heritage struct {
 	gives, settles Kinds
+	lifts          Kinds   // among gives: the logins and the refusal that it switches off
 	exceptions     []*rule // for plans, to its refusal
 	heirs          *heirs
 
@@ -167,6 +168,7 @@ func (index *ruleIndex) prepareHeritage(empty *Chain) {
 	}
 	for _, r := range index.all {
 		r.gives, r.settles, r.heirs = r.Gives()&^(ByRoute&^guardedRoutes), r.Settles(), new(heirs)
+		r.lifts = r.gives &^ r.guardKinds() &^ ByRoute
 		for _, other := range forPlans {
 			if other.IsExceptionTo(r.Rule) {
 				r.exceptions = append(r.exceptions, other)
@@ -188,7 +190,7 @@ func (index *ruleIndex) inherit(x *Exchange, winner *rule, path []byte) *rule {
 	if r == nil {
 		r, level = index.none, 1
 	}
-	x.seeks, x.level = index.gives&^r.settles, level
+	x.seeks, x.level, x.seeksNoLift = index.gives&^r.settles, level, r.Filters.URLRewrite != nil
 	for x.seeks != 0 && x.level <= index.levels {
 		from := index.first(x, path)
 		if from == nil {
@@ -211,7 +213,7 @@ func (x *Exchange) wants(r *rule, path []byte) bool {
 
 // givenBy returns the kinds that inherit still seeks, and that a rule has for this request.
 func (x *Exchange) givenBy(r *rule, path []byte) Kinds {
-	kinds := r.gives & x.seeks
+	kinds := r.gives & x.seeks &^ r.lifts.when(x.seeksNoLift)
 	for i := 0; kinds&ByRefusal != 0 && i < len(r.exceptions); i++ {
 		kinds &^= ByRefusal.when(r.exceptions[i].meets(x, path))
 	}
