@@ -31,11 +31,7 @@ func readTenantsDB(path string) (list [][]string, _ error) {
 	if _, err := os.Stat(path); err != nil {
 		return nil, err
 	}
-	db := sqlconn.SQLiteAtRest(path)
-	if _, err := os.Stat(path + "-wal"); err == nil { // that release still runs, or has crashed
-		db.Close()
-		db = sqlconn.SQLite(path, sqlconn.Options{GiveUpAfter: 5 * time.Second})
-	}
+	db := sqlconn.SQLite(path, sqlconn.Options{GiveUpAfter: 5 * time.Second})
 	defer db.Close()
 	rows, err := db.Query(`SELECT iif(removed, '#removed ', '') || name, id, iif(active, 'true', 'false'),
 		coalesce(plan, '') FROM tenants ORDER BY id`)

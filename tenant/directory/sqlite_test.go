@@ -67,6 +67,11 @@ func TestSQLite(t *testing.T) {
 			t.Errorf("%s: %q, %v", id, name, err)
 		}
 	}
+	if beside, _ := filepath.Glob(db + "-*"); beside != nil {
+		t.Errorf("lookups have left %q, to which an application with another user could not write", beside)
+	}
+	run("sqlite3", db, ".dbconfig no_ckpt_on_close on", "INSERT INTO own VALUES ('bolt', 10, '', '', 15)")
+	f("15", 10, false, nil) // it is only in the log
 }
 
 // TestSQLiteOfSameSizeAndTime: reproducible builds make such files.
