@@ -30,6 +30,8 @@ func TestCSVFileKeepsTheRest(t *testing.T) {
 	f("a,7", inactive, "a,7,false\n") // no line end
 	f("name,id,city\na,7,Paris\nb,8,\"Rome, Lazio\"\n", inactive, "name,id,city,active\na,7,Paris,false\nb,8,\"Rome, Lazio\"\n")
 	f("\ufeffname,id,plan\r\nA , 7,gold\r\n\r\n", inactive, "\ufeffname,id,plan,active\r\nA , 7,gold,false\r\n\r\n")
+	const inches = "name,id,note,city\na,7,19\" rack,\"Rome, Lazio\"\n"
+	f(inches, add("b"), inches+"b,8\n")
 	f("a,7\n#removed b,8\n", add("c"), "a,7\n#removed b,8\nc,9,true\n")
 	f("name;id;active;plan\r\na;7;WAHR;\r\n", add("b"), "name;id;active;plan\r\na;7;WAHR;\r\nb;8;WAHR;\r\n")
 	f("name,id,active\ra,7,Yes\r", inactive, "name,id,active\ra,7,No\r")

@@ -80,7 +80,20 @@ func (s *scanner) scanRow() {
 }
 
 // scanCells reads the row that begins at first, with this line.
+//
+// JSON in a cell has quotes. But with LazyQuotes, a cell whose quote is not closed would swallow the next rows.
 func (s *scanner) scanCells(first int, line string) {
+	lineEnd := s.at
+	if err := s.readCells(first, !s.hasQuotedCell(line)); err != nil {
+		if !errors.Is(err, csv.ErrBareQuote) || s.readCells(first, true) != nil || s.at != lineEnd {
+			s.csv, s.cells, s.at = nil, nil, lineEnd
+			s.err = problem.New("cannot read "+text.Quote(trim(line))+": "+errors.Unwrap(err).Error(),
+				`quotes directly around a whole cell, and "" for one inside`)
+		}
+	}
+}
+
+func (s *scanner) readCells(first int, lazyQuotes bool) error {
 	if s.csv == nil {
 		s.rest, s.read = bufio.NewReader(strings.NewReader(s.lines[first:])), first
 		s.csv = csv.NewReader(s.rest) // it reads from rest without a buffer of its own
@@ -88,20 +101,19 @@ func (s *scanner) scanCells(first int, line string) {
 		s.csv.TrimLeadingSpace = s.separator != '\t'
 	}
 	s.rest.Discard(first - s.read)
-	// JSON in a cell has quotes. But with LazyQuotes, a cell whose quote is not closed would swallow the next rows.
-	s.csv.LazyQuotes = !s.hasQuotedCell(line)
+	s.csv.LazyQuotes = lazyQuotes
 	before := s.csv.InputOffset()
 	cells, err := s.csv.Read()
 	if err != nil {
-		s.csv, s.err = nil, problem.New("cannot read "+text.Quote(trim(line))+": "+errors.Unwrap(err).Error(),
-			`quotes directly around a whole cell, and "" for one inside`)
-		return
+		s.csv = nil
+		return err
 	}
 	s.read = first + int(s.csv.InputOffset()-before)
 	for i := range cells {
 		cells[i] = trim(cells[i])
 	}
 	s.at, s.cells = s.read, cells
+	return nil
 }
 
 func (s *scanner) hasQuotedCell(line string) bool {
