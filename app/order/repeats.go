@@ -61,12 +61,15 @@ func (op *Op) doOnce(c *Call, in reflect.Value) (Response, error) {
 		return nil, err
 	}
 	defer release()
+	if name := c.Param(Param{Name: "tenant", InPath: true}); name != "" { // a later tenant can have the same name
+		a.request += fmt.Sprintf("%d;", c.Stored.Named(strings.ToLower(name)).ID)
+	}
 	first := t.Get(a.key)
 	response, isSame := strings.CutPrefix(first.Value, a.request)
 	switch a.isRepeat = first.IsOn(); {
 	case a.isRepeat && !isSame:
 		return nil, &FieldError{keyHeader, errors.New(
-			"this Idempotency-Key was used with other parameters; send those again, or use a new key")}
+			"this Idempotency-Key was used with other parameters or for an earlier tenant; use a new key")}
 	case response != "":
 		r := op.NewResponse()
 		c.noteRepeat()

@@ -70,6 +70,12 @@ func TestRepeatsCreateNothing(t *testing.T) {
 	}
 	settle(t, all...)
 	repeatAt(all[1])
+
+	all[0].must(t, "DELETE", "/tenants/acme", "")
+	all[0].must(t, "POST", "/tenants", calls[0].body)
+	if r := send(all[1], calls[1].request, calls[1].body); r.status != 422 {
+		t.Errorf("a later tenant with the name gets %d %s", r.status, r.text)
+	}
 }
 
 // TestRepeatsAtTheSameTime: a client can give up and repeat while its first call is running.
