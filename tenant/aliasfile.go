@@ -182,7 +182,7 @@ func ReadIssuerIDs(content, column string, others *Columns) (*Aliases, error) {
 // IssuerIDsByTenant is like ReadIssuerIDs. It returns nil if the file has no such column.
 func IssuerIDsByTenant(content, column string, others *Columns) (map[string][]string, error) {
 	schema := issuerIDsSchema(column, others)
-	if sheet.NewReader(content, schema).Err() != nil {
+	if others != nil && others.Import.names(column) || sheet.NewReader(content, schema).Err() != nil {
 		return nil, nil
 	}
 	all := map[string][]string{}

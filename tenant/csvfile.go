@@ -205,6 +205,9 @@ func (f *CSVFile) Put(e Entry, withHosts bool) {
 	row.Entry, f.maxID = e, max(f.maxID, e.ID)
 }
 
+// Err returns the error about the first value that Put has refused.
+func (f *CSVFile) Err() error { return f.err }
+
 func (f *CSVFile) noteClaims(name, before, after string) {
 	old, _ := ParseOwnHosts(name, before) // Put refuses what is invalid
 	all, _ := ParseOwnHosts(name, after)

@@ -36,7 +36,11 @@ func csvSchema(c *Columns, content string) sheet.Schema {
 			return err
 		},
 	}
-	s.Columns[idColumn].Required = true
+	if m := c.Import; m != nil {
+		s.Ignored = slices.Concat(c.Ignored, m.used(), m.ignored)
+		s.HowToIgnore, s.ListsAll = ", and the columns in --ignore", true
+	}
+	s.Columns[idColumn].Required = s.Columns[idColumn].Name != ""
 	if c.IDColumnOptional && sheet.NewReader(content, s).Err() != nil {
 		s.Columns[idColumn].Required = false
 	}
@@ -44,7 +48,7 @@ func csvSchema(c *Columns, content string) sheet.Schema {
 }
 
 func csvColumns(c *Columns) []sheet.Column {
-	return []sheet.Column{
+	return c.Import.rename([]sheet.Column{
 		{Name: "name", Aliases: []string{"UM_DOMAIN_NAME", "tenant domain", "tenant name", "tenant"}, Required: true},
 		{Name: "id", Aliases: []string{"UM_ID", "tenant id"}},
 		{Name: "active", Aliases: []string{"UM_ACTIVE"}},
@@ -53,7 +57,7 @@ func csvColumns(c *Columns) []sheet.Column {
 		{Name: c.Domain},
 		{Name: c.State},
 		{Name: c.Settings},
-	}
+	})
 }
 
 // File is the content of a tenants file.
@@ -87,6 +91,10 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 	size := min(strings.Count(content, "\n")+1, 1<<20) // the lines can be empty
 	f := &File{Entries: make([]Entry, 0, size), Lines: make([]int32, 0, size)}
 	r := sheet.NewReader(content, csvSchema(columns, content))
+	mapped, err := columns.open(r)
+	if err != nil {
+		return nil, err
+	}
 	var hosts []OwnHost
 	var hasBit, hasEmpty bool // in the column active
 	for r.Next() {
@@ -97,6 +105,10 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 		e, err := parseEntry(r, columns)
 		if err == nil {
 			hosts, err = appendOwnHosts(hosts[:0], e.Name, e.Hosts)
+			err = columns.blame(r, hostsColumn, err)
+		}
+		if err == nil {
+			err = mapped.finish(&e)
 		}
 		if hasBit, hasEmpty = hasBit || r.Values[activeColumn] == "\x01", hasEmpty || r.Values[activeColumn] == ""; hasBit && hasEmpty {
 			err = problem.New("the column active has bits and empty cells, which is how some programs print the bit 0", "numbers, as from active+0")
@@ -113,7 +125,7 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 	}
 	f.HasHosts, f.HasDomains, f.HasStates, f.Warnings = r.Has(hostsColumn), r.Has(domainColumn), r.Has(stateColumn), r.Warnings
 	f.HasSettings, f.Gaps = r.Has(settingsColumn), gapsOf(r)
-	f.OmitsActive, f.OmitsPlan = !r.Shows(activeColumn), !r.Shows(planColumn)
+	f.OmitsActive, f.OmitsPlan = !r.Shows(activeColumn) && !mapped.hasSwitches(), !r.Shows(planColumn)
 	if last := len(f.Entries) - 1; last > 1 && slices.Contains([]string{"total", "totals", "sum", "summe", "gesamt", "totale", "totaal"}, f.Entries[last].Name) {
 		f.Warnings = append(f.Warnings, &sheet.LineError{Line: int(f.Lines[last]), Err: problem.New(text.Quote(f.Entries[last].Name)+" counts as a tenant, but looks like a row of totals", "only tenants")})
 	} else if f.EndsShort && slices.Contains([]string{"commit", "rollback", "reset"}, f.Entries[last].Name) {
@@ -135,33 +147,37 @@ func (e *Entry) isDisabledBy(cell string) bool {
 func parseEntry(r *sheet.Reader, c *Columns) (Entry, error) {
 	values := r.Values
 	e, err := parseNameAndID(values, c.IDCellOptional || !r.Has(idColumn))
-	if err == nil {
-		e.Domain = values[domainColumn]
-		e.State, err = ParseState(values[stateColumn])
+	if err != nil && ValidName(e.Name) {
+		return e, c.blame(r, idColumn, err)
+	} else if err != nil {
+		return e, c.blame(r, nameColumn, err)
 	}
-	if e.Settings = values[settingsColumn]; err == nil && e.Settings != "" && !c.anySettings {
+	e.Domain = values[domainColumn]
+	if e.State, err = ParseState(values[stateColumn]); err != nil {
+		return e, c.blame(r, stateColumn, err)
+	}
+	if e.Settings = values[settingsColumn]; e.Settings != "" && !c.anySettings {
 		e.Settings, err = ChangeSettings("", e.Settings)
 	}
 	if err != nil {
-		return e, err
+		return e, c.blame(r, settingsColumn, err)
 	}
 	active, err := ParseActive(values[activeColumn])
 	e.Inactive, e.Plan, e.Hosts = !active, values[planColumn], values[hostsColumn]
-	return e, err
+	return e, c.blame(r, activeColumn, err)
 }
 
 func parseNameAndID(values []string, idOptional bool) (e Entry, err error) {
 	name, id := values[nameColumn], values[idColumn]
+	e.Name = strings.ToLower(name)
 	switch {
 	case name == "":
 		return e, problem.New("the name is empty", "name,id")
 	case id == "" && idOptional:
-		e.Name = strings.ToLower(name)
 		return e, e.Check()
 	case id == "":
 		return e, problem.New(text.Quote(name)+" has no id", "name,id")
 	}
-	e.Name = strings.ToLower(name)
 	if e.ID, err = parseIDCell(id); err != nil {
 		return e, err
 	}

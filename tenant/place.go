@@ -26,6 +26,8 @@ type Columns struct {
 	// other columns of the file; Jetway warns of those that it ignores, unless they are listed here
 	Ignored []string `key:"ignore_columns" is:"text"`
 
+	Import *Mapping // nil: the file is read as the directory
+
 	IDColumnOptional bool // a file need not have IDs
 	IDCellOptional   bool // a file that has IDs need not have one for each tenant
 	anySettings      bool // invalid ones are no error

@@ -183,15 +183,19 @@ type importBody struct {
 }
 
 // importToStore checks all tenants of a file at the load balancer, and then sends them, in parts.
-func importToStore(a *apiCall, args []string) error {
-	a.progress.set("reading " + args[0])
-	all, list, err := readWholeTenants(a, args[0])
+func importToStore(a *apiCall, path string, m *tenant.Mapping) error {
+	a.progress.set("reading " + path)
+	all, file, err := readWholeTenants(a, path, m)
 	if err != nil {
 		return err
 	}
-	removed, lost := list.RemovedIDs(), lostNamesOf(list)
+	removed, lost := file.List.RemovedIDs(), lostNamesOf(file.List)
 	var sum order.Imported
-	for _, isDry := range []bool{true, false} {
+	passes := []bool{true, false}
+	if isDryRun(a.Command) {
+		passes = passes[:1]
+	}
+	for _, isDry := range passes {
 		sum = order.Imported{}
 		for done := 0; done == 0 || done < max(len(all), len(removed), len(lost)); done += order.ImportBatch {
 			a.progress.set(fmt.Sprintf("%s tenants: %d of %d", map[bool]string{true: "checking", false: "importing"}[isDry], min(done, len(all)), len(all)))
@@ -200,11 +204,15 @@ func importToStore(a *apiCall, args []string) error {
 				if errors.Is(err, errMaybeDone) {
 					err = fmt.Errorf("%w, but it was only the check", err)
 				}
-				return fmt.Errorf("%s: %w; nothing is imported", args[0], err)
+				if row, is := errors.AsType[*refusedTenant](err); is {
+					return fmt.Errorf("%w; nothing is imported", file.InLineOf(path, row.name, err))
+				}
+				return fmt.Errorf("%s: %w; nothing is imported", path, err)
 			} else if err != nil && done == 0 {
-				return fmt.Errorf("%s: %w; you can repeat the command at the same load balancer", args[0], err)
+				return fmt.Errorf("%s: %w; you can repeat the command at the same load balancer", path, err)
 			} else if err != nil {
-				return fmt.Errorf("%s: %w; the first %d tenants are imported, and you can repeat the command at the same load balancer", args[0], err, min(done, len(all)))
+				return fmt.Errorf("%s: %w; the first %d tenants are imported, "+
+					"and you can repeat the command at the same load balancer", path, err, min(done, len(all)))
 			}
 			v.Notes = slices.Compact(slices.Sorted(slices.Values(append(v.Notes, sum.Notes...))))
 			sum.Add(v)
@@ -214,7 +222,7 @@ func importToStore(a *apiCall, args []string) error {
 	if a.output == outputJSON {
 		return printJSON(a.OutOrStdout(), sum)
 	}
-	fmt.Fprintf(a.OutOrStdout(), "%d tenants imported: %d new, %d changed\n", len(all), sum.Added, sum.Changed)
+	printImported(a.OutOrStdout(), file.Entries, sum.Added, sum.Changed, isDryRun(a.Command))
 	if sum.KeysAdded+sum.KeysEnded > 0 {
 		fmt.Fprintf(a.OutOrStdout(), "%d keys added, %d left out as revoked or of an earlier tenant\n", sum.KeysAdded, sum.KeysEnded)
 	}
@@ -237,6 +245,14 @@ func lostNamesOf(list *tenant.List) (lost []string) {
 	return lost
 }
 
+// refusedTenant is the error of a load balancer about one tenant of an import.
+type refusedTenant struct {
+	error
+	name string
+}
+
+func (e *refusedTenant) Unwrap() error { return e.error }
+
 func (a *apiCall) importPart(into *order.Imported, body importBody) error {
 	tenants := body.Tenants
 	for {
@@ -256,6 +272,11 @@ func (a *apiCall) importPart(into *order.Imported, body importBody) error {
 			into.Notes = append(first.Notes, into.Notes...)
 			return err
 		case status != http.StatusTooManyRequests || !sleep(a.Context(), time.Second/4):
+			var at int
+			_, err := fmt.Sscanf(decodeError(status, text).Field, "tenants[%d]", &at)
+			if err == nil && at >= 0 && at < len(tenants) {
+				return &refusedTenant{a.responseError(status, text), tenants[at].Name}
+			}
 			return a.responseError(status, text)
 		}
 	}
@@ -263,7 +284,7 @@ func (a *apiCall) importPart(into *order.Imported, body importBody) error {
 
 // readWholeTenants reads a tenants file, and the keys file that belongs to it. Those without an ID come last, so that they
 // get none that another has.
-func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *tenant.List, err error) {
+func readWholeTenants(a *apiCall, path string, m *tenant.Mapping) ([]order.WholeTenant, *config.TenantsFile, error) {
 	section := &config.Tenants{}
 	cfg, _ := config.Outline(a.file) // on another machine there can be none
 	if cfg != nil {
@@ -279,6 +300,7 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 		dir.Columns.Ignored = []string{issuerIDsColumn}
 	}
 	dir.Columns.IDColumnOptional, dir.Columns.IDCellOptional = true, true
+	m.IsDirectory, dir.Columns.Import = isDirectory, m
 	f, err := section.LoadFile(path, nil)
 	if err == nil && !isDirectory {
 		err = f.CheckImport(path)
@@ -309,6 +331,7 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 	if isDirectory && !config.IsTable(path) { // it loses a key with the last tenant that has it, whose value the store can still have
 		f.HasHosts, f.HasDomains, f.HasSettings = true, dir.Columns.Domain != "", dir.Columns.Settings != ""
 	}
+	var all []order.WholeTenant
 	owners := f.List.Hosts(nil)
 	for i := range f.Entries {
 		e := &f.Entries[i]
@@ -349,7 +372,7 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 			"to import keys, put that file in a folder with only the keys of its tenants (warning)\n", keysFile, len(keys), path, printable(slices.Min(slices.Collect(maps.Keys(keys)))))
 	}
 	slices.SortStableFunc(all, func(a, b order.WholeTenant) int { return cmp.Compare(min(b.ID, 1), min(a.ID, 1)) })
-	return all, f.List, nil
+	return all, f, nil
 }
 
 // readIssuerIDs returns those of each tenant; nil: the file has no such column.

@@ -29,7 +29,7 @@ func (a api) tenantsCommand() *cobra.Command {
 	c := commandGroup("tenants", "Show, add, change, suspend and remove tenants",
 		a.tenantsTop(), a.tenantsShow(), a.tenantsAdvise(), a.tenantsTrace(),
 		orInStore(storeOnlyFlags(tenantsAdd()), addInStore), orInStore(storeOnlyFlags(tenantsSet()), setInStore),
-		orInStore(tenantsRemove(), removeInStore), tenantsList(), orFromDatabase(orInStore(tenantsImport(), importToStore)),
+		orInStore(tenantsRemove(), removeInStore), tenantsList(), tenantsImport(),
 		tenantsExport(), tenantsKey(), a.tenantsOrders())
 	c.Long = `Shows and changes tenants, and gives orders for them to all load balancers.
 
@@ -169,6 +169,10 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 				if err == nil && f.HidesGaps() {
 					err = requireWholeFile(c, file)
 				}
+				if err == nil && isDryRun(c) {
+					_, err = f.Text()
+					return cmp.Or(err, errDryRun)
+				}
 				return err
 			}, func(hashes []string) {
 				if c.Name() == "remove" { // Jetway may not run, and then cannot find them at its start
@@ -183,6 +187,10 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 				fmt.Fprintf(c.ErrOrStderr(), "%s (warning)\n", printable(err.Error()))
 			}
 		})
+		if errors.Is(err, errDryRun) {
+			fmt.Fprint(c.OutOrStdout(), result)
+			return nil
+		}
 		if err == nil {
 			err = requireSameFiles(file, t)
 		}

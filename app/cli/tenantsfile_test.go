@@ -132,7 +132,8 @@ func TestTenantsEdit(t *testing.T) {
 	f("remove zed", 0, "", head+"acme,1,true\n#removed zed,9,true\n#deleted zed/9\n")
 	f("add other --id 9", 1, "removed tenants keep their ids", head+"acme,1,true\n#removed zed,9,true\n#deleted zed/9\n")
 	f("add other", 0, "10\n", head+"acme,1,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\n")
-	f("import "+more, 0, "2 tenants imported\n", head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\n")
+	f("import "+more, 0, "2 tenants imported: 1 new, 1 changed\n",
+		head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\n")
 	f("add zed", 0, "51\n", head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\nzed,51,true\n")
 	for _, command := range []string{"remove acmee", "set acmee --plan gold"} {
 		f(command, 1, `no such tenant; did you mean "acme"?`, head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\nzed,51,true\n")
@@ -228,7 +229,7 @@ func TestHostsWithLastDots(t *testing.T) {
 	}
 	progress := startProgress(io.Discard, "")
 	defer progress.end()
-	all, _, err := readWholeTenants(&apiCall{client: &client{file: file, progress: progress}}, path)
+	all, _, err := readWholeTenants(&apiCall{client: &client{file: file, progress: progress}}, path, new(tenant.Mapping))
 	if err != nil || cellOfHosts(*all[0].Hosts) != "A.test=t.test b.test=t.test" || len(*all[1].Hosts) > 0 {
 		t.Errorf("an import has %+v, %v", all, err)
 	}

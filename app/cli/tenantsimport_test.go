@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"jetway/app/order"
+	"jetway/tenant"
 	"jetway/test/harness"
 )
 
@@ -110,4 +111,37 @@ func TestImportIntoFileWarns(t *testing.T) {
 			t.Errorf("%q = %d: %s", table, exit, &out)
 		}
 	}
+}
+
+func TestImportOfExportIntoFile(t *testing.T) {
+	const before, head = "name,id,active,org\nacme,1,true,Z\n", "id,slug,status,org\n"
+	const flags = "--column name=slug --active-if status=active --inactive-if status=canceled"
+	const table = head + "1,acme,canceled,A\n2,bolt,active,B\n"
+	_, ofEarlierBolt := tenant.NewKey()
+	keys := "tenant,sha256\nbolt," + ofEarlierBolt.String() + "\n"
+	f := func(more, flags string, code int, said, want string) {
+		t.Helper()
+		file := writeConf(t, goodConf+"tenants: {directory: {file: tenants.csv, issuer_id_column: org}}\n")
+		dir, source := filepath.Dir(file), filepath.Join(t.TempDir(), "more.csv")
+		os.WriteFile(filepath.Join(dir, "tenants.csv"), []byte(before), 0o600)
+		os.WriteFile(filepath.Join(dir, "api-keys.csv"), []byte(keys), 0o600)
+		os.WriteFile(source, []byte(more), 0o600)
+		var out bytes.Buffer
+		exit := execute(append([]string{"tenants", "import", source, "-c", file}, strings.Fields(flags)...), &out, &out)
+		got, _ := os.ReadFile(filepath.Join(dir, "tenants.csv"))
+		left, _ := os.ReadFile(filepath.Join(dir, "api-keys.csv"))
+		if exit != code || string(got) != want || !strings.Contains(out.String(), said) ||
+			(string(left) == keys) != (want == before) {
+			t.Errorf("exit code %d: %s%s%s", exit, &out, got, left)
+		}
+	}
+	f(table, "--column name=slug", 1, "more.csv:1", before)
+	f(table, flags+" --dry-run", 0, "1 new, 1 changed", before)
+	f(table, flags, 0, "1 new, 1 changed", "name,id,active,org\nacme,1,false,A\nbolt,2,true,B\n")
+	f(table, flags+" --ignore org", 0, "", "name,id,active,org\nacme,1,false,Z\nbolt,2,true\n")
+	f(table+"3,cask,paused,\n", flags, 1, "more.csv:4", before)
+	f(head+"1,bolt,active,\n", flags+" --dry-run", 1, "bolt", before)
+	f("id,name,cell\n2,bolt,eu\n", "--column domain=cell", 1, "more.csv:2", before)
+	f("name\nacme\nbolt\n", "", 1, "more.csv:3", before)
+	f(table, "--column title=slug", 2, "", before)
 }

@@ -107,12 +107,13 @@ func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile,
 		for _, k := range f.Keys {
 			existed[k.Tenant] = tenants.Get(k.Tenant).Name != ""
 		}
-		if err := edit(); err != nil {
-			return false, err
+		err := edit()
+		if isConversion && (err == nil || errors.Is(err, errDryRun)) {
+			var refused error
+			kept, refused = countKeptKeys(f.Keys, tenants)
+			return false, cmp.Or(refused, err)
 		}
-		if isConversion {
-			var err error
-			kept, err = countKeptKeys(f.Keys, tenants)
+		if err != nil {
 			return false, err
 		}
 		if ended = f.RemoveFunc(func(k tenant.Key) bool { return existed[k.Tenant] != (tenants.Get(k.Tenant).Name != "") }); ended != nil {

@@ -148,6 +148,11 @@ func (f *TenantsFile) CheckLastRow(path string) error {
 	return Problems{{File: path, Line: int(f.lines[len(f.lines)-1]), Message: "the last row lacks cells and a line end, so the file may be cut off", Expected: "a line end, if it is whole"}}
 }
 
+// InLineOf gives an error about a tenant of the file the line of that tenant.
+func (f *TenantsFile) InLineOf(path, name string, err error) error {
+	return fmt.Errorf("%s:%d: %w", path, f.lines[indexOfTenant(f.Entries, strings.ToLower(name))], err)
+}
+
 func problemInLine(path string, at *sheet.LineError) Problem {
 	e := problem.Of(at.Err)
 	return Problem{File: path, Line: at.Line, Message: e.What, Expected: e.Want}

@@ -79,9 +79,6 @@ func (c *Call) watchImport(list []WholeTenant) func(*importNotes) {
 		for i := range list {
 			name := strings.ToLower(list[i].Name)
 			was, is := &before[i], table.Tenants().Peek(name)
-			if was.Inactive && !is.Inactive {
-				notes.add("are enabled again", name, `a file without "active" leaves them as they are`)
-			}
 			if was.ID > 0 && (was.Plan != is.Plan || was.Domain != is.Domain) {
 				notes.add("have a new place", name, strings.Join(table.ProtectionLostByEntry(was, &is, len(hostsOf(c.Stored.Named(name))) > 0), "; "))
 			}

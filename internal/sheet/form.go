@@ -58,14 +58,15 @@ func (r *Reader) useHeader(s *scanner, places []int, beginsValid bool) {
 	r.scanner.quotedComments = slices.Contains(places, 0)
 	var ignored []string
 	for at, name := range s.cells {
-		if name != "" && !slices.Contains(places, at) && !slices.ContainsFunc(r.schema.Ignored, func(n string) bool { return fold(n) == fold(name) }) {
-			if ignored = append(ignored, text.Quote(name)); slices.ContainsFunc(r.schema.Columns, func(c Column) bool { return fold(c.Name) == fold(name) }) {
+		if name != "" && !slices.Contains(places, at) && len(Find(r.schema.Ignored, name)) == 0 {
+			ignored = append(ignored, text.Quote(name))
+			if slices.ContainsFunc(r.schema.Columns, func(c Column) bool { return IsSameName(c.Name, name) }) {
 				ignored[len(ignored)-1] += fmt.Sprintf(" (number %d; there are two)", at+1)
 			}
 		}
 	}
 	const shown = 8
-	if n := len(ignored); n > shown {
+	if n := len(ignored); n > shown && !r.schema.ListsAll {
 		ignored = append(ignored[:shown], fmt.Sprintf("and %d more", n-shown))
 	}
 	want := "only " + r.schema.names(len(places), ", ") + r.schema.HowToIgnore
@@ -104,12 +105,12 @@ func (r *Reader) explainForm(s scanner) error {
 func (s *Schema) find(cells []string) (places []int, missing []string) {
 	folded := make([]string, len(cells))
 	for i, cell := range cells {
-		folded[i] = fold(cell)
+		folded[i] = Fold(cell)
 	}
 	for _, c := range s.Columns {
 		place := -1
 		for _, name := range append([]string{c.Name}, c.Aliases...) {
-			name = fold(name)
+			name = Fold(name)
 			for at := range folded {
 				if folded[at] == name && name != "" && (place < 0 || !c.Required) { // a column that is added at the end replaces an optional one
 					place = at
@@ -136,7 +137,21 @@ func (s *Schema) names(n int, separator string) string {
 	return strings.Join(names, separator)
 }
 
-func fold(name string) string {
+// Find returns the places in a list of columns that have a name.
+func Find(columns []string, name string) (places []int) {
+	for at, column := range columns {
+		if IsSameName(column, name) {
+			places = append(places, at)
+		}
+	}
+	return places
+}
+
+// IsSameName reports whether two names mean the same column.
+func IsSameName(a, b string) bool { return Fold(a) == Fold(b) }
+
+// Fold returns a name in lower case, and without spaces, hyphens and underscores.
+func Fold(name string) string {
 	return strings.Map(func(r rune) rune {
 		if r == '_' || r == '-' || isSpace(r) {
 			return -1

@@ -31,6 +31,7 @@ type Schema struct {
 	Unnamed     int      // a table without a header has this many of Columns, in their order
 	Ignored     []string // other columns, which need no warning
 	HowToIgnore string   // ends the warning about the rest
+	ListsAll    bool     // that warning names them all, and not only the first ones
 	// Check returns an error unless values, in the order of Columns, are a valid row.
 	Check func(values []string) error
 }
@@ -102,7 +103,7 @@ func (r *Reader) Next() bool {
 		if s.nextLine > s.line+1 {
 			r.checkLineBreaks()
 		}
-		if at := slices.IndexFunc(r.values(s.cells), isNull); at >= 0 && !r.warned["null"] {
+		if at := slices.IndexFunc(r.values(s.cells), IsNull); at >= 0 && !r.warned["null"] {
 			r.warn("null", s.line, fmt.Sprintf("%s in column %s counts as text", r.Values[at], r.schema.Columns[at].Name), wantNoNull)
 		}
 		r.widest = max(r.widest, len(s.cells))
@@ -113,8 +114,8 @@ func (r *Reader) Next() bool {
 
 const wantNoNull = "an empty cell, as from COALESCE(column, '')"
 
-// isNull reports whether a cell is what databases write for no value.
-func isNull(cell string) bool { return cell == "NULL" || cell == `\N` }
+// IsNull reports whether a cell is what databases write for no value.
+func IsNull(cell string) bool { return cell == "NULL" || cell == `\N` }
 
 // checkComment warns of a row that is a comment by accident: it begins with the error of a
 // formula, or with free text, or continues that of the row before it, which has so many cells.
@@ -179,6 +180,23 @@ func (r *Reader) Line() int { return r.scanner.line }
 // HeaderLine returns the line of the header; 0: there is none.
 func (r *Reader) HeaderLine() int { return cmp.Or(r.header, &header{}).line }
 
+// Header returns the names of all columns of the table; nil: it has no header.
+func (r *Reader) Header() []string { return cmp.Or(r.header, &header{}).names }
+
+// Cells returns all cells of the current row. Next overwrites them.
+func (r *Reader) Cells() []string { return r.scanner.cells }
+
+// Reads reports whether the cell at this place of a row is one of Values.
+func (r *Reader) Reads(at int) bool { return slices.Contains(r.places, at) }
+
+// NameOf returns what the table calls a column of the schema.
+func (r *Reader) NameOf(column int) string {
+	if r.header == nil || !r.Has(column) {
+		return r.schema.Columns[column].Name
+	}
+	return r.header.names[r.places[column]]
+}
+
 // IsComment reports whether the current row is a comment. It has no Values.
 func (r *Reader) IsComment() bool { return r.scanner.isComment }
 
@@ -229,7 +247,9 @@ func (r *Reader) Fail(err error) {
 	s := &r.scanner
 	if _, missing := r.schema.find(s.cells); len(missing) == 0 {
 		err = problem.New(text.Quote(s.row())+" is a header in the middle of the table", "one header, above all rows")
-	} else if e := problem.Of(err); slices.ContainsFunc(r.Values, func(cell string) bool { return isNull(cell) && strings.Contains(e.What, text.Quote(cell)) }) {
+	} else if e := problem.Of(err); slices.ContainsFunc(r.Values, func(cell string) bool {
+		return IsNull(cell) && strings.Contains(e.What, text.Quote(cell))
+	}) {
 		err = problem.New(e.What, wantNoNull)
 	}
 	r.err = cmp.Or[error](r.err, &LineError{s.line, err})

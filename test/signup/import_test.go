@@ -2,6 +2,8 @@ package signup
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -48,4 +50,30 @@ func TestImportSaysWhatSurprises(t *testing.T) {
 	b.WriteFile(t, "more.yaml", "- {name: a, id: 7, hosts: x.test=a.app.test}\n- {name: İzmir, id: 8, hosts: x.test=a.app.test}\n")
 	_, err := b.run(t, "tenants", "import", "more.yaml")
 	contains(t, fmt.Sprint(err), `counts as "izmir"`)
+}
+
+func TestImportOfExportedTable(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	const head = "id,name,slug,status,deleted_at\n"
+	const table = head + "1,Acme Inc.,acme,active,\n2,Bolt,bolt,canceled,\n3,Cask,cask,active,2026-03-04 10:00:00\n"
+	const flags = "--active-if status=active --inactive-if status=canceled --active-if deleted_at=null"
+	f := func(table, flags string, isTaken bool, said string, tenants int) {
+		t.Helper()
+		b.WriteFile(t, "more.csv", table)
+		out, err := b.run(t, strings.Fields("tenants import more.csv --column name=slug "+flags)...)
+		contains(t, fmt.Sprint(out, err), said)
+		if got := b.must(t, "GET", "/tenants", "").Matching; (err == nil) != isTaken || got != tenants {
+			t.Errorf("%d tenants: %s%v", got, out, err)
+		}
+	}
+	f(table, "", false, "more.csv:1", 0)
+	f(table+"4,Dune,dune,paused,\n", flags, false, "more.csv:5", 0)
+	f(table, flags+" --dry-run", true, "3 new", 0)
+	f(table, flags, true, "3 new", 3)
+	f(head+"4,Dune,dune,active,\n2,Echo,echo,active,\n", flags, false, "more.csv:3", 3)
+	f(head+"2,Bolt,bolt,active,\n", flags+" --dry-run", true, "enabled again", 3)
+	b.mustRun(t, "tenants", "export", "out.csv")
+	out, _ := os.ReadFile(filepath.Join(b.Dir, "out.csv"))
+	contains(t, string(out), "acme,1,true", "bolt,2,false", "cask,3,false")
 }
