@@ -52,12 +52,16 @@ func (d *decoder) withGuardsAbove(levels []*block, users, service []*clusterAt) 
 	for i := range own.Rules {
 		origins = append(origins, &own.Rules[i])
 	}
+	var aboves []*filter.Config
+	unused := filter.ByRoute // routes matter only if one leads to a guard; the others can then lift it
 	for at := d.levelOfRules(levels[:len(levels)-1]); at >= 0; at = d.levelOfRules(levels[:at]) {
-		above := &levels[at].Filters
-		kinds, before := filter.ByAll&^liftedKinds(above, own), len(list)
-		if !slices.ContainsFunc(above.Rules, func(r filter.Rule) bool { return mayLeadToGuard(&r, service) }) {
-			kinds &^= filter.ByRoute
+		aboves = append(aboves, &levels[at].Filters)
+		if slices.ContainsFunc(levels[at].Filters.Rules, func(r filter.Rule) bool { return mayLeadToGuard(&r, service) }) {
+			unused = 0
 		}
+	}
+	for _, above := range aboves {
+		kinds, before := filter.ByAll&^unused&^liftedKinds(above, own), len(list)
 		for i := range above.Rules {
 			if r := guardsOfRule(above.Rules, i, kinds, users, service); r != nil {
 				r.Inherited = distance + 1

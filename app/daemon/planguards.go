@@ -48,24 +48,19 @@ func (t *tenantComponent) checkPlanGuards(c *change) error {
 	return nil
 }
 
-// checkChangedPlans returns a largeChange if an editor has ended a guard by another plan in the tenants file.
-func (t *tenantComponent) checkChangedPlans(c *change) (err error) {
+// checkResidencies returns a largeChange if an editor has ended a residency by another plan in the tenants file.
+func (t *tenantComponent) checkResidencies(c *change) (err error) {
 	old, next, tenants := t.current().list, c.directory.list, c.routing.Tenants
-	if old == nil || next == nil || old == next || len(tenants.PlanNames()) == 0 {
+	if old == nil || next == nil || old == next || !tenants.BindsPlans() {
 		return nil
 	}
 	book := t.router.Table().Orders()
 	old.Each(func(name []byte, was tenant.Facts) bool {
 		is, outcome := next.Lookup(name, 0)
-		if outcome == tenant.Unknown || is.Plan == was.Plan {
+		if outcome == tenant.Unknown || is.Plan == was.Plan || book.Get(string(name), is.ID).Pause.Covers("") {
 			return true
 		}
-		from, to := t.plans.PlanOf(&was), t.plans.PlanOf(&is)
-		ended := tenants.CheckAllowFrom(string(name), from, to, is.Own)
-		if ended == nil && !book.Get(string(name), is.ID).Pause.Covers("") {
-			ended = tenants.CheckResidency(string(name), from, to)
-		}
-		if ended != nil {
+		if ended := tenants.CheckResidency(string(name), t.plans.PlanOf(&was), t.plans.PlanOf(&is)); ended != nil {
 			err = largeChange(ended.Error())
 		}
 		return err == nil

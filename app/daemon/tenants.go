@@ -175,7 +175,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 		err = t.checkLosses(c)
 	}
 	if err == nil && c.careful {
-		err = cmp.Or(checkLargeChange(c.old, c.next, t.current(), c.directory), t.checkChangedPlans(c))
+		err = cmp.Or(checkLargeChange(c.old, c.next, t.current(), c.directory), t.checkResidencies(c))
 	} else if err == nil && c.isOfStart {
 		err = t.checkPlanGuards(c)
 	}
