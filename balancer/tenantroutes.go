@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"jetway/internal/zones"
 	"jetway/tenant"
 )
 
@@ -40,6 +41,35 @@ func (t *Table) TenantsAt(host, path string) (names []string, isServed bool) {
 		return nil, false
 	}
 	return h.identify.AllNames(&req), h.takesOwnHosts()
+}
+
+// HasTenantsAt reports whether the service at the target of an own host is one for tenants: its rules can find one
+// there. Without any rules in tenants.identify, own hosts are the way to find tenants, so a service needs none.
+func (t *Table) HasTenantsAt(host, path string) bool {
+	id := t.RulesAt(host + path)
+	if id == nil {
+		return false
+	}
+	named, _ := t.TenantsAt(host, path)
+	return len(named) > 0 || id.FindsAtAnyHost() || id == t.tenants.Identifier("") && id.IsEmpty()
+}
+
+// OwnDomainOf returns the registered domain of a host, if a service or the admin API has a host in it; empty: none has.
+func (t *Table) OwnDomainOf(host string) string {
+	domain := zones.DomainAtRegistry(host)
+	isIn := func(pattern string) bool {
+		name, _, _ := strings.Cut(pattern, "/")
+		return name == domain || strings.HasSuffix(name, "."+domain)
+	}
+	if domain == "" || isIn(t.adminHost) {
+		return domain
+	}
+	for _, h := range t.hosts {
+		if isIn(h.Pattern) {
+			return domain
+		}
+	}
+	return ""
 }
 
 // TakesOwnHost reports whether the configuration has the own host of a tenant, and does not find this tenant at all its paths.

@@ -3,6 +3,7 @@ package tenant
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -68,7 +69,10 @@ type Fields interface {
 const maxSegments = 16
 
 // Identifier is a compiled list of rules.
-type Identifier struct{ rules []rule }
+type Identifier struct {
+	rules  []rule
+	proves bool // there is also a rule for a credential
+}
 
 // rule is a compiled Rule.
 type rule struct {
@@ -94,6 +98,7 @@ func NewIdentifier(rules []Rule) (*Identifier, error) {
 	var last []rule
 	for _, c := range rules {
 		if c.Proves() {
+			id.proves = true
 			continue
 		}
 		compiled, err := compileRule(c)
@@ -109,6 +114,14 @@ func NewIdentifier(rules []Rule) (*Identifier, error) {
 	}
 	id.rules = append(id.rules, last...)
 	return id, nil
+}
+
+// IsEmpty reports whether it was made without any rule.
+func (id *Identifier) IsEmpty() bool { return len(id.rules) == 0 && !id.proves }
+
+// FindsAtAnyHost reports whether a request can name a tenant otherwise than by its host.
+func (id *Identifier) FindsAtAnyHost() bool {
+	return id.proves || slices.ContainsFunc(id.rules, func(r rule) bool { return r.suffix == nil })
 }
 
 func compileRule(c Rule) (rule, error) {

@@ -17,6 +17,8 @@ type OwnHost struct {
 	Tenant string // name of the tenant
 	Target string // a configured host
 	Path   string // begins the paths at the member, such as "/shop"; empty: they stay as they are
+
+	IsUnproved bool // a stored tenant has asked for it, but its DNS has not named this tenant yet
 }
 
 // ParseOwnHosts parses the hosts of a tenant: HOST=TARGET or HOST=TARGET/PATH, with spaces
@@ -170,6 +172,9 @@ func (r *Resolver) SetHostGate(admits func(*OwnHost, Who) bool) { r.admitsHost =
 // block until the timeout of the directory. client is a hash of the client's address.
 func (r *Resolver) OwnHost(name []byte, client uint64, now int64) (*OwnHost, Outcome) {
 	h, outcome := r.ClaimedHost(name, client, now)
+	if h != nil && h.IsUnproved {
+		return nil, Unknown
+	}
 	if h == nil || r.admitsHost == nil {
 		return h, outcome
 	}

@@ -15,10 +15,10 @@ func TestParseOwnHosts(t *testing.T) {
 			t.Errorf("%q: %s, %v", text, got, err)
 		}
 	}
-	f("Shop.acme.com=as.example.com", "[{shop.acme.com acme.com as.example.com }]")
-	f("a.de.=t.de", "[{a.de acme.com t.de }]")
-	f("a.de..=t.de./x.", "[{a.de acme.com t.de /x.}]")
-	f("a.de=t.de/  b.de=t.de/x/y/", "[{a.de acme.com t.de } {b.de acme.com t.de /x/y}]")
+	f("Shop.acme.com=as.example.com", "[{shop.acme.com acme.com as.example.com  false}]")
+	f("a.de.=t.de", "[{a.de acme.com t.de  false}]")
+	f("a.de..=t.de./x.", "[{a.de acme.com t.de /x. false}]")
+	f("a.de=t.de/  b.de=t.de/x/y/", "[{a.de acme.com t.de  false} {b.de acme.com t.de /x/y false}]")
 	for _, wrong := range []string{"a.de", "a.de=", "=t.de", "a=t.de", "*.a.de=t.de", "a.de=t.de:80", "a.de=t.de/../x", "a.de=t.de/a//b", "a.de=t.de/%61", "a.de=t.de/a?b", `a.de=t.de/a\b`, "a.de=http://t.de/"} {
 		f(wrong, "")
 	}

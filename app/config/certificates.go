@@ -116,6 +116,7 @@ func (d *decoder) checkOwnHosts(c *Config) {
 	}
 	h.ChecksByDefault = d.at(&h.Check) == nil && (h.Proof || c.Tenants.Directory.Store && c.ACME != nil && len(c.Proxy.Sites) == 0)
 	h.Site, h.IsStored = c.Proxy.Site, c.Tenants.Directory.Store
+	h.ProvesNew = h.IsStored && (h.Proof || d.at(&h.Proof) == nil)
 }
 
 // OrdersFor reports whether a tenant's host needs a certificate from the authority.

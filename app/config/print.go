@@ -75,6 +75,13 @@ func (c *Config) tree(p printer) *yaml.Node {
 	if c.Gossip == nil && len(c.StaticMembers) == 0 && len(c.MemberSources) == 0 {
 		remove(root, "membership")
 	}
+	if own := &c.Tenants.OwnHosts; own.IsStored && !own.ProvesNew { // there, false is not the same as no value
+		tenants := valueOf(root, "tenants")
+		if valueOf(tenants, "own_hosts") == nil {
+			add(tenants, "own_hosts", &yaml.Node{Kind: yaml.MappingNode})
+		}
+		add(valueOf(tenants, "own_hosts"), "proof", &yaml.Node{Kind: yaml.ScalarNode, Value: "false"})
+	}
 	c.removeRefused(root)
 	add(root, "services", c.printServices(p))
 	return root

@@ -25,6 +25,8 @@ func (lb *loadBalancer) newHosts(cfg *config.Config) {
 			return isServed && (len(named) == 0 || named[0] == tenant)
 		},
 		IsDeleted: lb.isDeleted,
+		Rivals:    hostDirectory{lb}.rivals,
+		Prove:     func(c *hosts.Claim) { lb.tenants.stored.Prove(c.Host, c.Who.ID) },
 		Leads: func() bool {
 			return lb.orders.state() == order.Running && (lb.replication == nil || lb.mesh.Leader())
 		}}, cfg.Tenants.OwnHosts)
@@ -58,19 +60,33 @@ func (d hostDirectory) Claim(host string) (*hosts.Claim, bool) {
 
 // listedClaim is Claim, also for a host that the configuration has.
 func (d hostDirectory) listedClaim(t *balancer.Table, host string) (*hosts.Claim, bool) {
-	now := time.Now().UnixNano()
-	h, outcome := t.Tenants().ClaimedHost([]byte(host), 0, now)
+	h, outcome := t.Tenants().ClaimedHost([]byte(host), 0, time.Now().UnixNano())
 	if h == nil {
 		return nil, outcome != tenant.LookupFailed
 	}
-	who, outcome := t.Tenants().FindWho(h.Tenant, 0, now)
+	return d.asClaim(t, h)
+}
+
+// rivals implements hosts.Options.Rivals.
+func (d hostDirectory) rivals(host string) (list []*hosts.Claim) {
+	for _, h := range d.lb.tenants.stored.UnprovedRivals(host) {
+		if c, _ := d.asClaim(d.lb.router.Table(), &h); c != nil {
+			c.IsRival = true
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+func (d hostDirectory) asClaim(t *balancer.Table, h *tenant.OwnHost) (_ *hosts.Claim, isKnown bool) {
+	who, outcome := t.Tenants().FindWho(h.Tenant, 0, time.Now().UnixNano())
 	if who.ID == 0 {
 		return nil, outcome != tenant.LookupFailed
 	}
 	named, _ := t.TenantsAt(h.Target, "")
 	loss := d.lb.tenants.nameLoss(h.Tenant)
 	return &hosts.Claim{Host: strings.Clone(h.Host), Tenant: h.Tenant, Who: who, Target: h.Target + h.Path, NamesTenant: slices.Contains(named, h.Tenant),
-		IsNameReused: loss.At != 0 && (loss.By != who.ID || loss.Before != 0)}, true
+		IsNameReused: loss.At != 0 && (loss.By != who.ID || loss.Before != 0), IsUnproved: h.IsUnproved}, true
 }
 
 func (d hostDirectory) Find(ctx context.Context, had *hosts.Claim) hosts.Presence {

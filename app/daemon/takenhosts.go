@@ -61,7 +61,8 @@ func loserOf(t *balancer.Table, host string) string {
 	if !t.NamesHost([]byte(host)) {
 		return ""
 	}
-	if own, _ := t.Tenants().ClaimedHost([]byte(host), 0, time.Now().UnixNano()); own != nil && t.TakesOwnHost(own) {
+	own, _ := t.Tenants().ClaimedHost([]byte(host), 0, time.Now().UnixNano())
+	if own != nil && !own.IsUnproved && t.TakesOwnHost(own) {
 		return own.Tenant
 	}
 	return ""

@@ -46,7 +46,7 @@ type Question struct {
 
 func (w *Watcher) questionFor(cfg *Config, c *Claim) Question {
 	q := Question{Host: c.Host, token: c.token(w.Installation)}
-	if q.CNAME, q.CNAMEProves = c.cname(cfg); cfg.Proof {
+	if q.CNAME, q.CNAMEProves = c.cname(cfg); cfg.Proof || c.IsUnproved {
 		q.Text, q.CNAMEProves = "jetway-tenant="+q.token, q.CNAMEProves && !w.wasProvedByNamesake(c)
 	}
 	if zone := w.Certificates.DelegationZone(q.CNAME); zone != "" && w.NeedsCertificate(c.Host) {

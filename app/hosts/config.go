@@ -11,9 +11,11 @@ type Config struct {
 	// Deleting a host's former tenant during a partition can remove the certificate of its new tenant. A TXT lookup that fails is shown as a missing record,
 	// and for a CNAME, the CAA records to change can be those of its target
 	Check bool `key:"check,optional" missing:"true with proof, and for tenants in the store if there are acme and no sites"`
-	// true: a host serves only after its DNS has [proved](hosts.md#proof) that it is the tenant's. Keep that record: if two tenants prove a host during a partition, the winner can need it again.
-	// After a crash or partition, a tenant that gets its removed host back within about a minute can still have its proof
-	Proof bool `key:"proof"`
+	// true: each host serves only after its DNS has [proved](hosts.md#proof) that it is the tenant's, with any
+	// directory, and also if it has served before. Keep that record: if two tenants prove a host during a partition,
+	// the winner can need it again. After a crash or partition, a tenant that gets its removed host back within about a
+	// minute can still have its proof. false: you vouch for each host and its target
+	Proof bool `key:"proof,optional" missing:"each new host in the store needs proof"`
 	// the name to which customers point their hosts; it can have `{tenant}`
 	CNAME string `key:"cname,optional" missing:"the target of each host"`
 	// private networks to which a check may connect
@@ -22,6 +24,7 @@ type Config struct {
 	// Package config sets the rest.
 	Resolvers       []string
 	ChecksByDefault bool
+	ProvesNew       bool   // see unproved.go
 	Site            string // empty: there are no others
 	IsStored        bool   // the tenants are in the store
 }

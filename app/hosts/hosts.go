@@ -65,8 +65,12 @@ type Options struct {
 	Serves func(target, tenant string) bool
 	// IsDeleted reports whether a tenant is deleted; nil: none is. It must not block.
 	IsDeleted func(name string, who tenant.Who) bool
-	Leads     func() bool
-	Announce  func(webhook.Event)
+	// Rivals returns the unproved claims of a host in the store, except that of Directory.Claim. Prove ends a claim's
+	// wait.
+	Rivals   func(host string) []*Claim
+	Prove    func(*Claim)
+	Leads    func() bool
+	Announce func(webhook.Event)
 	// Inspect replaces the network in a simulation; nil: it is real.
 	Inspect func(context.Context, *Config, Question) Finding
 	Log     zerolog.Logger
@@ -161,7 +165,7 @@ func (w *Watcher) recordOf(c *Claim) (r record) {
 
 // Changed says that the directory has given a host to a tenant, or has taken it. It never blocks.
 func (w *Watcher) Changed(host string) {
-	if w.looksAfter(host) || w.Certificates.WasIssuedOnDemand(host) {
+	if w.looksAfter(host) || w.config.Load().IsStored || w.Certificates.WasIssuedOnDemand(host) {
 		w.reviews.Add(host, time.Time{})
 	}
 }
@@ -194,6 +198,8 @@ func (w *Watcher) claimsOf(name string) (list []*Claim) {
 	slices.Sort(hosts)
 	for _, host := range slices.Compact(hosts) {
 		if c, _ := w.claim(host, w.get(host), w.Directory.Hosts() != nil); c != nil && c.Who == who {
+			list = append(list, c)
+		} else if c = w.rivalOf(host, name); c != nil {
 			list = append(list, c)
 		}
 	}
@@ -237,7 +243,9 @@ func (w *Watcher) RemoveCertificate(host string, deletedAt int64) {
 func (w *Watcher) CheckSoon(name string) {
 	cfg := w.config.Load()
 	for _, c := range w.claimsOf(name) {
-		if cfg.ChecksAll() || w.NeedsCertificate(c.Host) || w.get(c.Host) != nil {
+		if c.IsRival {
+			w.reviews.Add(c.Host, time.Time{})
+		} else if cfg.ChecksAll() || w.NeedsCertificate(c.Host) || w.get(c.Host) != nil {
 			w.update(cfg, c, func(r *record) { r.IsDue = true })
 			w.reviews.Add(c.Host, time.Time{})
 		}

@@ -20,6 +20,9 @@ type Claim struct {
 	// NamesTenant says that the host name of Target is only this tenant's. IsNameReused says that another has had its name.
 	NamesTenant  bool `json:"names_tenant,omitempty"`
 	IsNameReused bool `json:"name_reused,omitempty"`
+	// See unproved.go for these. No record has the claim of a rival.
+	IsUnproved bool `json:"unproved,omitempty"`
+	IsRival    bool `json:"-"`
 }
 
 // Finding is the result of a check.

@@ -58,8 +58,8 @@ type facts struct {
 }
 
 func (w *Watcher) factsOf(cfg *Config, r *record) facts {
-	f := facts{record: r, lacksProof: cfg.Proof && !w.isProved(r.Host, r.Tenant, r.Who)}
-	if w.NeedsCertificate(r.Host) {
+	f := facts{record: r, lacksProof: w.lacksProof(cfg, &r.Claim)}
+	if w.NeedsCertificate(r.Host) && !r.IsRival {
 		f.cert = w.Certificates.Of(r.Host)
 	}
 	return f
@@ -78,6 +78,8 @@ func (f *facts) isReady() bool {
 func (f *facts) state() (State, string) {
 	found, isSecure := &f.Finding, f.hasCertificate() || f.cert.State == ""
 	switch {
+	case f.IsRival:
+		return WaitingForProof, "Another account has entered this host too. The first that its DNS records name gets it."
 	case f.cert.IsGivenUp && (f.WasActive || !f.cert.NotAfter.IsZero()):
 		return MovedAway, "The certificate authority has not reached the host for 7 days, so its certificate is no longer renewed. " + sentence(f.cert.Refusal)
 	case f.WasActive && (found.Problem == WaitingForDNS || found.Problem == PointsElsewhere):
@@ -149,8 +151,10 @@ func (w *Watcher) status(cfg *Config, f facts) Status {
 	} else if v.Records == nil {
 		v.Records = []Record{{Type: "ALIAS", Name: f.Host, Value: q.CNAME, For: "traffic"}}
 	}
-	if cfg.Proof {
-		v.Records = append(v.Records, Record{"TXT", proofLabel + f.Host, q.Text, "proof", !f.lacksProof || q.CNAMEProves && !isApex && v.State != WaitingForProof})
+	if q.Text != "" {
+		isCNAMEEnough := q.CNAMEProves && !isApex && (v.State != WaitingForProof || f.IsRival)
+		isOptional := !f.lacksProof || isCNAMEEnough
+		v.Records = append(v.Records, Record{"TXT", proofLabel + f.Host, q.Text, "proof", isOptional})
 	}
 	if f.Finding.Forbidder != "" {
 		v.Records = append(v.Records, Record{"CAA", f.Finding.Forbidder, fmt.Sprintf("0 issue %q", f.Finding.Issuer), "certificate", false})

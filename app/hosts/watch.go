@@ -73,9 +73,11 @@ func (w *Watcher) reviewAll(cfg *Config) {
 			w.reviews.Add(host, time.Time{})
 		}
 	}
-	if all := w.Directory.Hosts(); all != nil && cfg.ChecksAll() {
+	if all := w.Directory.Hosts(); all != nil && (cfg.ChecksAll() || cfg.IsStored) {
 		for host := range all {
-			w.reviews.Add(host, time.Time{})
+			if cfg.ChecksAll() || w.unprovedClaim(cfg, host) != nil {
+				w.reviews.Add(host, time.Time{})
+			}
 		}
 	}
 }
@@ -84,7 +86,13 @@ func (w *Watcher) reviewAll(cfg *Config) {
 func (w *Watcher) review(ctx context.Context, host string, leads bool) {
 	cfg, old, p, isListed := w.config.Load(), w.get(host), w.proofOf(host), w.Directory.Hosts() != nil
 	_, isNews := w.news.LoadAndDelete(host)
-	if isListed && !leads || !w.looksAfter(host) && !w.Certificates.WasIssuedOnDemand(host) {
+	if isListed && !leads {
+		return
+	}
+	switch waiting := w.unprovedClaim(cfg, host); {
+	case waiting != nil && !cfg.ProvesNew: // the operator vouches for it
+		w.Prove(waiting)
+	case waiting == nil && !w.looksAfter(host) && !w.Certificates.WasIssuedOnDemand(host):
 		return
 	}
 	c, isKnown := w.claim(host, old, isListed)
@@ -100,7 +108,7 @@ func (w *Watcher) review(ctx context.Context, host string, leads bool) {
 		w.news.Store(host, true)
 	}
 	// With a record, each change of the certificate is reviewed, so two caches that differ would take turns for ever.
-	if c != nil && (leads || old == nil) && (!cfg.Proof || w.isProved(host, c.Tenant, c.Who)) {
+	if c != nil && (leads || old == nil) && !w.lacksProof(cfg, c) {
 		w.Certificates.NoteTenant(host, c.Tenant, c.Who)
 	}
 	switch {
@@ -109,10 +117,14 @@ func (w *Watcher) review(ctx context.Context, host string, leads bool) {
 	case c == nil && leads:
 		w.Certificates.LearnID(host) // it can be made of a tenant's name, which the next file may change
 		w.remove(host)
-	case c == nil, old == nil && !cfg.ChecksAll(), !leads && old != nil && old.Who == c.Who:
+	case c == nil, old == nil && !cfg.ChecksAll() && !c.IsUnproved, !leads && old != nil && old.Who == c.Who:
+	case old != nil && old.IsUnproved && !c.IsUnproved: // an update would replace the finding of the peer that proved it
+		w.checks.Add(host, urgently())
 	default:
 		r := w.update(cfg, c, func(*record) {})
-		if at := time.Now(); !r.IsChecked || r.IsDue || old == nil || old.Claim != r.Claim || r.HasCertificate && !old.HasCertificate && r.State != Active || cfg.Proof && !w.isProved(host, c.Tenant, c.Who) && old.State == Active {
+		isDue := !r.IsChecked || r.IsDue || old == nil || old.Claim != r.Claim || w.isContested(c) ||
+			r.HasCertificate && !old.HasCertificate && r.State != Active || w.lacksProof(cfg, c) && old.State == Active
+		if at := time.Now(); isDue {
 			w.checks.Add(host, urgently())
 		} else {
 			w.checks.Add(host, at.Add(r.pause(at)/2+rand.N(r.pause(at)/2))) // not all at once after a start
@@ -155,6 +167,10 @@ func (w *Watcher) runChecks(ctx context.Context, work *sync.WaitGroup) {
 				w.Changed(host) // for its proof
 			default:
 				w.check(ctx, c, false)
+				if w.isContested(c) {
+					w.checkRivals(ctx, host)
+					w.checks.Add(host, time.Now().Add(pauseMin)) // an old claim must not slow a new one down
+				}
 			}
 		})
 	}
@@ -186,9 +202,16 @@ func (w *Watcher) check(ctx context.Context, c *Claim, isRequested bool) {
 	if isNewlyProved && w.Directory.Hosts() == nil && w.Directory.Refresh(ctx, c.Host) != nil { // the claim in the cache can have ended
 		isNewlyProved, found.IsProof = false, false
 	}
-	if now, _ := w.Directory.Claim(c.Host); ctx.Err() != nil || now == nil || now.Who != c.Who {
+	if c.IsUnproved && found.IsProof {
+		w.Prove(c)
+	}
+	now, _ := w.Directory.Claim(c.Host)
+	if ctx.Err() != nil || now == nil || now.Who != c.Who {
 		w.Changed(c.Host)
 		return
+	}
+	if c.IsUnproved {
+		c = now
 	}
 	if isNewlyProved {
 		w.prove(c)
@@ -200,7 +223,8 @@ func (w *Watcher) check(ctx context.Context, c *Claim, isRequested bool) {
 		r.IsChecked, r.IsDue = true, false
 	})
 	w.checks.Add(c.Host, time.Now().Add(r.pause(time.Now())))
-	isRepaired := isRequested || old.IsDue || !old.IsChecked || r.Finding != old.Finding || isNewlyProved
+	isRepaired := isRequested || old.IsDue || !old.IsChecked || r.Finding != old.Finding || isNewlyProved ||
+		old.IsUnproved != c.IsUnproved
 	if f := w.factsOf(cfg, &r); f.isReady() && f.cert.State != "" && (isRepaired || !f.cert.IsWanted || f.cert.IsGivenUp || old.Claim != r.Claim) {
 		need := certificate.Need{Host: c.Host, Tenant: c.Tenant, Who: c.Who, IsRepaired: isRepaired}
 		if r.Finding.IsDelegated {

@@ -71,12 +71,12 @@ func (in *hostPath) name() string { return strings.ToLower(strings.TrimSuffix(in
 // claim returns the host, if the tenant has it.
 func (in *hostPath) claim(c *Call) (*hosts.Claim, error) {
 	name, _ := tenant.CleanName(in.Tenant)
-	switch claim, isKnown := c.Hosts.Directory.Claim(in.name()); {
+	switch claim, isKnown := c.Hosts.ClaimOf(in.name(), name); {
 	case !isKnown:
 		return nil, Busy("the tenant directory is not available;")
 	case claim == nil && c.Router.Table().NamesHost([]byte(in.name())):
 		return nil, &Refusal{http.StatusNotFound, fmt.Errorf("tenant %s has no host %s: the configuration has that, and comes first", text.Quote(in.Tenant), text.Quote(in.Host))}
-	case claim == nil || claim.Tenant != name:
+	case claim == nil:
 		return nil, &Refusal{http.StatusNotFound, fmt.Errorf("tenant %s has no host %s", text.Quote(in.Tenant), text.Quote(in.Host))}
 	default:
 		return claim, nil
@@ -114,6 +114,9 @@ func checkHost(c *Call, in *hostPath) (*HostResult, error) {
 	}
 	if err == nil {
 		err = c.Hosts.CheckNow(c, claim)
+	}
+	if err == nil && claim.IsUnproved {
+		claim, err = in.claim(c) // the check can have proved it
 	}
 	if errors.Is(err, hosts.ErrBusy) {
 		c.SetHeader("Retry-After", "2")

@@ -552,7 +552,9 @@ func (e *Env) finishDeletions(by string) {
 		e.Book.Delete(orders.Deletion{Tenant: name, ID: id, IsFinal: true, By: by})
 		e.EndDeleted()
 		for _, h := range e.Stored.WithID(id).Hosts() {
-			e.Hosts.RemoveCertificate(h.Host, math.MaxInt64) // this happens only once, so no time is needed
+			if !h.IsUnproved {
+				e.Hosts.RemoveCertificate(h.Host, math.MaxInt64) // this happens only once, so no time is needed
+			}
 		}
 		e.Stored.End(id)
 	}

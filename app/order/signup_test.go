@@ -53,6 +53,7 @@ func storedTenantsIn(t *testing.T, s *store.Store) *Env {
 	e := &Env{Store: s, Directory: noDirectory{}, State: func() State { return Running }, Renamed: func(string, tenant.ID) {},
 		DirectoryConfig: func() *directory.Config { return &directory.Config{Store: true} }}
 	e.Book, e.Stored = orders.NewBook(e.Store), stored.New(e.Store, new(tenant.PlanNumbers))
+	e.ProvesNewHosts = func() bool { return true }
 	e.Book.Site.Store(new(""))
 	e.Add(deletions(), revocations(), receipts())
 	e.Store.Handle(topicUsesStore, func(context.Context, []byte) ([]byte, error) { return nil, nil })

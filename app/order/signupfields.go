@@ -287,6 +287,8 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	}
 	named = slices.DeleteFunc(named, func(name string) bool { return name == t.Name })
 	owners := table.TenantsAtAnyName(own.Host)
+	isNew, needsProof := !hasHost(t, own.Host), e.usesStore() && e.ProvesNewHosts()
+	keepsTarget := strings.ReplaceAll(t.TargetOf(own.Host), stored.NameMark, t.Name) == own.Target+own.Path
 	switch {
 	case !mustWork:
 	case table.NamesHost([]byte(own.Host)):
@@ -299,6 +301,15 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 		return "", targetError{fmt.Errorf("no service takes own hosts at the target %s; expected the host of a service without allow_from or listeners", own.Target)}
 	case len(named) > 0:
 		return "", targetError{fmt.Errorf("the target %s is of tenant %s; expected one of this tenant; if you are renaming it, leave the target out, and it follows", own.Target+own.Path, named[0])}
+	case needsProof && isNew && table.OwnDomainOf(own.Host) != "":
+		return "", fmt.Errorf("%s is in %s, a domain of this service; expected a host in a domain of the customer",
+			own.Host, table.OwnDomainOf(own.Host))
+	case needsProof && !keepsTarget && !table.HasTenantsAt(own.Target, own.Path):
+		return "", targetError{fmt.Errorf("the service at the target %s finds no tenants there; expected an address of "+
+			"this tenant", own.Target+own.Path)}
+	}
+	if isNew {
+		t.SetHostUnproved(own.Host, needsProof)
 	}
 	// The configuration may no longer tell where the name is. A target without a mark can get one, once it does.
 	target := t.TargetOf(own.Host)

@@ -48,7 +48,8 @@ func putHost(c *Call, in *struct {
 	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
 		had = hasHost(t, in.Host)
 		host, err := c.setHost(t, Host{in.Host, in.Target}, true)
-		if _, owner := c.Stored.Hosts.Get([]byte(host)); err == nil && had && owner != 0 && owner != t.ID { // it has lost a conflict
+		first, owner := c.Stored.Hosts.Get([]byte(host))
+		if err == nil && had && owner != 0 && owner != t.ID && !first.IsUnproved { // another one has won it
 			return &stored.TakenError{Kind: "host", Value: host, Owner: c.Stored.WithID(owner).Name}
 		}
 		if _, is := errors.AsType[targetError](err); is {

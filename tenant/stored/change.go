@@ -167,7 +167,8 @@ func (w *Draft) check() error {
 			if changed := w.byID[owner]; other == nil && owner != t.ID && (changed == nil || changed.fields.has(c) || changed.Exists() && changed.Name == c.what) {
 				other = w.d.WithID(owner)
 			}
-			if wanted[c] = t; other != nil && other.Exists() {
+			canWait := other != nil && other.fields.isUnproved(c) && t.fields.isUnproved(c)
+			if wanted[c] = t; other != nil && other.Exists() && !canWait {
 				kind, what := c.words()
 				return &TakenError{kind, what, other.Name}
 			}
@@ -183,7 +184,11 @@ func (w *Draft) check() error {
 func (w *Draft) checkNewTarget(c claim, id tenant.ID) error {
 	w.d.mu.Lock()
 	defer w.d.mu.Unlock()
-	for _, rival := range w.d.rivals[c] {
+	rivals := w.d.provedRivalsLocked(c)
+	if !slices.Contains(rivals, id) {
+		return nil
+	}
+	for _, rival := range rivals {
 		if changed := w.byID[rival]; rival != id && (changed == nil || changed.fields.has(c)) {
 			return fmt.Errorf("%w too, since a partition; remove it from one of them first", &TakenError{"host", c.what, w.d.tenantLocked(rival).Name})
 		}

@@ -35,6 +35,7 @@ const (
 	markList      = "l" // and the mark of a list that was written as a whole; it has a byte, and the hashes of the names in it
 	markName      = "n"
 	markPlan      = "p"
+	markUnproved  = "q" // and a host, see unproved.go
 	markSetting   = "s" // and its key
 	markSignedUp  = "u" // it was no tenant before its birth, unlike one that is imported
 	markWanted    = "w" // and a name, host or other claim that it has lost to another tenant

@@ -77,6 +77,7 @@ func (t *Tenant) Hosts() (list []tenant.OwnHost) {
 
 func (t *Tenant) host(f field) tenant.OwnHost {
 	h := tenant.OwnHost{Host: f.name, Tenant: t.Name, Target: strings.ReplaceAll(f.value, NameMark, t.Name)}
+	h.IsUnproved = t.IsHostUnproved(h.Host)
 	if i := strings.IndexByte(h.Target, '/'); i >= 0 {
 		h.Target, h.Path = h.Target[:i], h.Target[i:]
 	}

@@ -140,7 +140,7 @@ func TestOwnHosts(t *testing.T) {
 		{"direct.acme.test", []string{"A 198.51.100.10"}, hosts.PointsElsewhere, "198.51.100.10"},
 		{"named.acme.test", []string{"A 198.51.100.10"}, hosts.PointsElsewhere, "198.51.100.10"},
 		{"moving.acme.test", []string{"A 198.51.100.7"}, hosts.PointsElsewhere, "198.51.100.7"},
-		{"passing.acme.test", []string{"A 198.51.100.9"}, hosts.Active, "through a CDN or proxy at 198.51.100.9"},
+		{"passing.acme.test", []string{"A 198.51.100.9"}, hosts.WaitingForProof, "Set the TXT record"},
 		{"www.trap.test", nil, hosts.WaitingForDNS, "has no DNS record yet"},
 	}
 	for _, m := range mistakes {
@@ -158,9 +158,15 @@ func TestOwnHosts(t *testing.T) {
 	if out := command(t, b, "tenants", "show", "acme"); !strings.Contains(out, "new.acme.test  waiting for dns: ") || !strings.Contains(out, "  new.acme.test  CNAME  acme.app.example.com\n") {
 		t.Errorf("tenants show:\n%s", out)
 	}
-	if list := command(t, a, "certificates"); strings.Count(list, ".test ") != 2 || trapped.Load() > 0 {
+	if list := command(t, a, "certificates"); strings.Count(list, ".test ") != 1 || trapped.Load() > 0 {
 		t.Errorf("%d requests to a private address; certificates:\n%s", trapped.Load(), list)
 	}
+
+	for _, host := range []string{"passing.acme.test", "apex.test"} { // these can have no CNAME record
+		in.follow(states[host], "proof")
+	}
+	command(t, a, "tenants", "check", "acme", "passing.acme.test")
+	awaitState(t, b, "passing.acme.test", hosts.Active, "through a CDN or proxy at 198.51.100.9")
 
 	began, repaired := time.Now(), mistakes[:8]
 	for _, m := range repaired {
@@ -197,7 +203,7 @@ func TestOwnHosts(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		got := slices.Sorted(slices.Values(events["apex.test"]))
-		left := append(askKnot("_acme-challenge.app.example.com.", dns.TypeTXT).Answer, askKnot(states["moving.acme.test"].Records[1].Value+".", dns.TypeTXT).Answer...)
+		left := append(askKnot("_acme-challenge.app.example.com.", dns.TypeTXT).Answer, askKnot(states["moving.acme.test"].Records[2].Value+".", dns.TypeTXT).Answer...)
 		if fmt.Sprint(got) != "[active ordering stale_aaaa]" || !slices.Contains(events["shop.acme.test"], hosts.MovedAway) || len(left) > 0 {
 			return fmt.Errorf("%v; %v", events, left)
 		}

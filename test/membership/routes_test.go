@@ -408,7 +408,8 @@ func TestNoTenantGetsTheHostOfARoute(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
 	r := newRoutes(t)
-	r.conf = strings.Replace(r.conf, "file: tenants.csv, keys_file: keys.csv", "store: true", 1)
+	r.conf = strings.Replace(r.conf, "file: tenants.csv, keys_file: keys.csv}",
+		"store: true}, own_hosts: {proof: false}", 1)
 	r.start()
 	call := func(method, path string, want int) {
 		t.Helper()

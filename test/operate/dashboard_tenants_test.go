@@ -32,6 +32,7 @@ func (s *scene) startSaaS() *saas {
 membership: {static: [{domain: shared, host: 127.0.0.1, http: %d}, {domain: private, host: 127.0.0.1, http: %[3]d}]}
 tenants:
   directory: {store: true}
+  own_hosts: {proof: false}
   identify: [{host: "{tenant}.app.test"}]
   plans: {free: {daily_quota: {requests: 20}}, pro: {monthly_quota: {requests: 1000000}}}
 services:

@@ -147,6 +147,7 @@ func TestDeletion(t *testing.T) {
 membership: {static: [{id: a1, domain: a, host: 127.0.0.1, http: %[2]d}, {id: a2, domain: a, host: 127.0.0.1, http: %s}, {id: b1, domain: b, host: 127.0.0.1, http: %[2]d}]}
 tenants:
   directory: {max_shrink: 100%%, %[4]s}
+  own_hosts: {proof: false}
   unknown: refuse
   identify: [{api_key: {}}, {host: "{tenant}.app.test"}]
   plans: {basic: {}, small: {daily_quota: {requests: 3}}}

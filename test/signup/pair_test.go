@@ -57,6 +57,7 @@ tenants:
   directory: {%s}
   identify: [{api_key: {header: X-Api-Key}}, {host: "{tenant}.app.test"}]
   unknown: refuse
+  own_hosts: {proof: false} # these tests have no DNS
   %s
   plans: {basic: {}, gold: {}, small: {daily_quota: {requests: 5}}, listed: {tenants: [vip]}}
 services:
