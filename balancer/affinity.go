@@ -109,7 +109,8 @@ func (v *ListenerView) keepsSessions(i int, now int64) bool {
 // and a request could still be waiting for it. A single long request can keep its only worker busy.
 func (v *ListenerView) isOnlySlow(i int, flags uint64, now int64) bool {
 	from := v.slots[i].endpoint.Upstream.slowFrom.Load()
-	return from != 0 && flags&flagEjectedUnreachable == 0 && (v.responseHeader == 0 || now-from < int64(v.responseHeader))
+	return from != 0 && flags&flagEjectedUnreachable == 0 &&
+		(v.responseHeader == 0 || now-from < int64(v.responseHeader))
 }
 
 // isUnreachable reports whether connections or health checks get no response.

@@ -33,10 +33,11 @@ type HealthConfig struct {
 	Fall int `key:"fall" default:"3" min:"1" max:"100"`
 	// good checks in a row until Jetway uses it again
 	Rise int `key:"rise" default:"2" min:"1" max:"100"`
-	// failed requests in a row until a health check decides whether Jetway ejects the member. Four times as many, of three
-	// clients, tenants and paths, eject it in any case. If it stays, the last three clients that failed there go to other
-	// members for 30 s, which `members` does not show; a proxy that is not in `trusted_proxies` is one client. Requests
-	// whose clients leave first are no failures, so keep `timeouts.response_header` below their patience; 0: never
+	// failed requests in a row until a health check decides whether Jetway ejects the member. Four times as many, of
+	// three clients, tenants and paths, eject it in any case. If it stays, the last three clients that failed there go
+	// to other members for 30 s, which `members` does not show; a proxy that is not in `trusted_proxies` is one client.
+	// Requests whose clients leave first are no failures, so keep `timeouts.response_header` below their patience; 0:
+	// never
 	Failures int `key:"failures" default:"5" max:"10000"`
 	// responses with status 500, 502, 503 and 504 count as failed requests
 	ServerErrors bool `key:"server_errors"`

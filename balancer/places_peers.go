@@ -68,7 +68,8 @@ func (r *Router) syncPlaces(now int64) {
 	}
 	r.placesSyncedAt = now
 	table := r.Table()
-	own := placesReport{Clusters: map[string]fair.Tenants{}, Members: map[string]memberUse{}, Broken: map[string][]uint64{}, Zone: table.zone, Requests: map[string]float64{}}
+	own := placesReport{Clusters: map[string]fair.Tenants{}, Members: map[string]memberUse{},
+		Broken: map[string][]uint64{}, Zone: table.zone, Requests: map[string]float64{}}
 	for _, c := range table.Pools() {
 		s := c.State
 		if tenants := s.sharing.tenants.Report(now); tenants.Recent != nil {

@@ -31,7 +31,8 @@ func (t *Table) LeftOf(s *Stay, now int64) (left time.Duration, ends bool) {
 		return 0, false
 	}
 	for _, a := range t.allReleases {
-		if r := a.whole; s.release != nil && r.State == Aborted && r.Service == s.release.Service && r.To == s.release.To {
+		if r := a.whole; s.release != nil && r.State == Aborted && r.Service == s.release.Service &&
+			r.To == s.release.To {
 			return 0, true
 		}
 	}

@@ -239,7 +239,8 @@ func (a *affinity) chooseJetwayCookie() (value []byte, ok, isUntidy bool) {
 	for _, ring := range view.FormerKeyrings() {
 		former, _, _ := a.findJetwayCookie(ring, ring.CookieNameSuffix(a.scratch(), a.tenantID))
 		o, isValid := ring.OpenCookie(a.scratch(), a.tenantID, former)
-		isOfUse := isValid && (view.SessionEndpoint(o.Member, a.now()) != nil || ring.NamesOtherSite(&o) && !a.isMoving())
+		isOfUse := isValid &&
+			(view.SessionEndpoint(o.Member, a.now()) != nil || ring.NamesOtherSite(&o) && !a.isMoving())
 		ownIsLost := view.SessionEndpoint(a.cookie.Member, a.now()) == nil // cookies of the same second have no order
 		if isOfUse && (o.Issued.After(a.cookie.Issued) || o.Issued.Equal(a.cookie.Issued) && ownIsLost) {
 			value, a.cookie, ok, isUntidy = former, o, true, true

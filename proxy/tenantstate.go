@@ -277,7 +277,8 @@ func (r *request) admitHeld() (f fault) {
 	d, began, isAdmitted := &r.decision, time.Now(), false
 	waits := func() bool {
 		now := time.Now().UnixNano()
-		if _, result, _ := r.table.PeekAdmission(d, now); result == admission.Admitted || d.Cluster.Config.LimitsDryRun {
+		if _, result, _ := r.table.PeekAdmission(d, now); result == admission.Admitted ||
+			d.Cluster.Config.LimitsDryRun {
 			isAdmitted = r.table.Admit(d, now) == admission.Admitted
 		}
 		return !isAdmitted && !r.flight.isCut()

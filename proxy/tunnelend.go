@@ -70,7 +70,8 @@ func (t *tunnel) sayFarewell(d *direction) {
 	if half, ok := d.dst.Conn.(interface{ CloseWrite() error }); ok {
 		half.CloseWrite()
 	}
-	for err := error(nil); err == nil; err = d.fill() { // unread data would cause a reset, which destroys the last frames
+	// unread data would cause a reset, which destroys the last frames
+	for err := error(nil); err == nil; err = d.fill() {
 		d.in.Take(d.in.Len())
 	}
 }

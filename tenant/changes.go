@@ -54,7 +54,8 @@ func (r *Resolver) sitesOfPlan(name string) []string {
 	return nil
 }
 
-// CheckAllowFrom returns an error if a change of plan opens a tenant to all clients. own has its settings, and can be nil.
+// CheckAllowFrom returns an error if a change of plan opens a tenant to all clients. own has its settings, and can be
+// nil.
 func (r *Resolver) CheckAllowFrom(tenant, from, to string, own *Own) error {
 	keepsOut := func(plan string) bool {
 		p := r.PlanNamed(plan)

@@ -71,8 +71,8 @@ func (l *List) HasRemoved(id ID) bool { return l != nil && l.removed.tenants[id]
 // RetiredName returns what an export writes for the name of a deleted tenant.
 func RetiredName(id ID) string { return "deleted-" + strconv.FormatInt(int64(id), 10) }
 
-// RemovedWithoutDeletion returns the names that are still free after their rows were removed, and whose deletion the file does
-// not note, by their IDs. l can be nil.
+// RemovedWithoutDeletion returns the names that are still free after their rows were removed, and whose deletion the
+// file does not note, by their IDs. l can be nil.
 func (l *List) RemovedWithoutDeletion() map[ID]string {
 	names := map[ID]string{}
 	if l == nil {

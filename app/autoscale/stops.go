@@ -89,7 +89,8 @@ func (s *Scaler) drainMemberLocked(c *cluster, now time.Time, m *MemberLoad, why
 		s.recordDecisionOnceLocked(c, newResult(decisionKeep, "keep"), err.Error())
 		return false
 	}
-	c.saved.Stops = append(c.saved.Stops, &PendingStop{Member: m.ID, Host: m.Host, DrainingSince: now, Deadline: now.Add(c.settings.DrainTimeout)})
+	c.saved.Stops = append(c.saved.Stops, &PendingStop{Member: m.ID, Host: m.Host, DrainingSince: now,
+		Deadline: now.Add(c.settings.DrainTimeout)})
 	c.input.Stopping++
 	c.lastLogged = ""
 	s.recordDecisionLocked(c, newResult(decisionDrain, "drain %s", m.ID), why, "", zerolog.InfoLevel)

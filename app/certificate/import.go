@@ -31,8 +31,8 @@ func (m *Manager) ImportAccount(text []byte) error {
 	return err
 }
 
-// ImportHost merges what was known of a host at some time: its state, given as the JSON that the store has for one, and its
-// certificate, which can be nil. What the store has from a later time stays.
+// ImportHost merges what was known of a host at some time: its state, given as the JSON that the store has for one, and
+// its certificate, which can be nil. What the store has from a later time stays.
 func (m *Manager) ImportHost(state []byte, c *Imported, at time.Time) (err error) {
 	var r record
 	if err := json.Unmarshal(state, &r.progress); err != nil {

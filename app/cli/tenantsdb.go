@@ -13,8 +13,8 @@ import (
 	"jetway/tenant"
 )
 
-// orFromDatabase lets "jetway tenants import" also take a file for which migrate.IsTenantsDB is true. The command gets a table
-// with the same content.
+// orFromDatabase lets "jetway tenants import" also take a file for which migrate.IsTenantsDB is true. The command gets
+// a table with the same content.
 func orFromDatabase(c *cobra.Command) *cobra.Command {
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -45,7 +45,8 @@ type ofDatabaseKey struct{}
 // isOfDatabase reports whether a command has got such a table. Its tenants exist already, so they need no plan.
 func isOfDatabase(c *cobra.Command) bool { return c.Context().Value(ofDatabaseKey{}) != nil }
 
-// keepRemovedIDs copies the removed rows of an imported list to a new tenants file, so that it gives their IDs to nobody.
+// keepRemovedIDs copies the removed rows of an imported list to a new tenants file, so that it gives their IDs to
+// nobody.
 func keepRemovedIDs(f *tenant.CSVFile, from *tenant.List) (kept int, err error) {
 	removed := from.RemovedWithoutDeletion()
 	for _, id := range slices.Sorted(maps.Keys(removed)) {

@@ -200,7 +200,8 @@ func importToStore(a *apiCall, path string, m *tenant.Mapping) error {
 		for done := 0; done == 0 || done < max(len(all), len(removed), len(lost)); done += order.ImportBatch {
 			a.progress.set(fmt.Sprintf("%s tenants: %d of %d", map[bool]string{true: "checking", false: "importing"}[isDry], min(done, len(all)), len(all)))
 			var v order.Imported
-			if err := a.importPart(&v, importBody{part(all, done), part(removed, done), part(lost, done), isDry}); err != nil && (isDry || done == 0 && !errors.Is(err, errMaybeDone)) {
+			err := a.importPart(&v, importBody{part(all, done), part(removed, done), part(lost, done), isDry})
+			if err != nil && (isDry || done == 0 && !errors.Is(err, errMaybeDone)) {
 				if errors.Is(err, errMaybeDone) {
 					err = fmt.Errorf("%w, but it was only the check", err)
 				}

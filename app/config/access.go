@@ -193,7 +193,8 @@ func (d *decoder) warnOfOtherRoute(r *rulePaths, own *way, routes map[*way]*guar
 		return nil
 	}
 	const text = "these requests do not get the %s of the rule at line %d column %d, which keeps clients out"
-	d.warn(d.at(r.Rule), fmt.Sprintf(text, key, first.Line, first.Column), "that one, or the usual one if that is meant")
+	d.warn(d.at(r.Rule), fmt.Sprintf(text, key, first.Line, first.Column),
+		"that one, or the usual one if that is meant")
 	return []string{key}
 }
 

@@ -41,7 +41,8 @@ func (d *decoder) checkIngress(f *configFile, claims listenAddresses) {
 	routes := &clusterAt{ClusterConfig: balancer.ClusterConfig{Service: "defaults"}, at: valueOf(d.root, "ingress")}
 	d.completeCredential(c, routes, &defaults.Filters)
 	d.addIdentify(c, routes, &defaults)
-	b := &ingress.Base{Cluster: defaults.Cluster, Filters: defaults.Filters, ReadFile: readFilterFile, Listeners: c.Proxy.Listeners, HTTPSPort: c.Proxy.HTTPSPort(),
+	b := &ingress.Base{Cluster: defaults.Cluster, Filters: defaults.Filters, ReadFile: readFilterFile,
+		Listeners: c.Proxy.Listeners, HTTPSPort: c.Proxy.HTTPSPort(),
 		TrustsProxies: len(c.Proxy.TrustedProxies) > 0, Addresses: []string{c.Admin.Address}, Hosts: map[string]bool{}, Services: map[string]ingress.FileService{}}
 	if d.at(&f.Block.Cluster.Affinity.Mode) == nil {
 		b.Cluster.Affinity.Mode = balancer.AffinityNone

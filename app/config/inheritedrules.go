@@ -56,7 +56,8 @@ func (d *decoder) withGuardsAbove(levels []*block, users, service []*clusterAt) 
 	unused := filter.ByRoute // routes matter only if one leads to a guard; the others can then lift it
 	for at := d.levelOfRules(levels[:len(levels)-1]); at >= 0; at = d.levelOfRules(levels[:at]) {
 		aboves = append(aboves, &levels[at].Filters)
-		if slices.ContainsFunc(levels[at].Filters.Rules, func(r filter.Rule) bool { return mayLeadToGuard(&r, service) }) {
+		if slices.ContainsFunc(levels[at].Filters.Rules,
+			func(r filter.Rule) bool { return mayLeadToGuard(&r, service) }) {
 			unused = 0
 		}
 	}
@@ -82,7 +83,8 @@ func (d *decoder) withGuardsAbove(levels []*block, users, service []*clusterAt) 
 // liftedKinds returns the guards that a lower level switches off. Its other values do not outrank the rules above it,
 // just as they do not if it has no rules.
 func liftedKinds(above, below *filter.Config) filter.Kinds {
-	lifted := slices.DeleteFunc(slices.Clone(below.Off), func(key string) bool { return slices.Contains(above.Off, key) })
+	lifted := slices.DeleteFunc(slices.Clone(below.Off),
+		func(key string) bool { return slices.Contains(above.Off, key) })
 	return (&filter.Rule{Filters: filter.Config{Off: lifted}}).Gives()
 }
 

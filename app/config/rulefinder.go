@@ -46,7 +46,8 @@ func (f *ruleFinder) find(path string, a, b *rulePaths) (_ *rulePaths, whole *fi
 	for _, key := range append(foldersOf(lower), "="+lower) {
 		for _, r := range f.byPath[key] {
 			m := others(r)
-			isMet := m.Compare(&filter.Match{}) == 0 || reflect.DeepEqual(m, others(a)) || reflect.DeepEqual(m, others(b))
+			isMet := m.Compare(&filter.Match{}) == 0 || reflect.DeepEqual(m, others(a)) ||
+				reflect.DeepEqual(m, others(b))
 			if isMet && r.hasPath(path) {
 				matching = append(matching, r)
 			}

@@ -13,7 +13,8 @@ import (
 func (lb *loadBalancer) newScaler(cfg *config.Config) (err error) {
 	fleet := &autoscale.RouterFleet{Router: lb.router, SetDrained: lb.orders.DrainForScaler, MembersKnown: lb.ready.Load,
 		Problems: []func() string{lb.members.WhyIncomplete, lb.whyLoadIncomplete}}
-	opts := autoscale.Options{Fleet: fleet, Sizes: lb.orders, Log: lb.log, Coordinator: scalingCoordinator{lb}, OwnsState: lb.ownsState.Load,
+	opts := autoscale.Options{Fleet: fleet, Sizes: lb.orders, Log: lb.log, Coordinator: scalingCoordinator{lb},
+		OwnsState:    lb.ownsState.Load,
 		MigrateState: migrate.ScalingState}
 	opts.IsListed = func(domain, member string) bool {
 		_, err := lb.router.FindMember(domain + "/" + member)

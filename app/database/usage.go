@@ -90,7 +90,8 @@ func argumentsOf(s *usage.Selection) []any {
 	if to.IsZero() {
 		to = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 	}
-	return []any{s.Site, s.Folders, append([]string{}, s.NotFolders...), s.Stem, time.Unix(max(s.From.Unix(), 0), 0), to}
+	return []any{s.Site, s.Folders, append([]string{}, s.NotFolders...), s.Stem, time.Unix(max(s.From.Unix(), 0), 0),
+		to}
 }
 
 // lacksRowsSQL is about the file f. Only the primary key has this order. With "=", statistics from the time of the first

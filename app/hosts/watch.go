@@ -118,7 +118,8 @@ func (w *Watcher) review(ctx context.Context, host string, leads bool) {
 		w.Certificates.LearnID(host) // it can be made of a tenant's name, which the next file may change
 		w.remove(host)
 	case c == nil, old == nil && !cfg.ChecksAll() && !c.IsUnproved, !leads && old != nil && old.Who == c.Who:
-	case old != nil && old.IsUnproved && !c.IsUnproved: // an update would replace the finding of the peer that proved it
+	// an update would replace the finding of the peer that proved it
+	case old != nil && old.IsUnproved && !c.IsUnproved:
 		w.checks.Add(host, urgently())
 	default:
 		r := w.update(cfg, c, func(*record) {})

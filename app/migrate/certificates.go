@@ -9,7 +9,8 @@ import (
 	"jetway/app/certificate"
 )
 
-// certificateFiles matches a file for each host, and one for the account. The time of a file is that of its last change.
+// certificateFiles matches a file for each host, and one for the account. The time of a file is that of its last
+// change.
 const certificateFiles = "certificates/*.json"
 
 // savedHost has the fields of such a file that the store keeps apart. The others are the same there.

@@ -15,7 +15,8 @@ import (
 const endsKeptFor = 30 * 24 * time.Hour
 
 // exported is the content of exportedFile. It names the records that the old files have had. What these say of one now is
-// newer than the store. For any other record they can be older: they may be from a backup, or from before the migration.
+// newer than the store. For any other record they can be older: they may be from a backup, or from before the
+// migration.
 type exported struct {
 	Records map[string]bool `json:"records"` // by versionOf
 	// Tenants has the orders that were in effect when release 0.4.0 wrote the old files, and At its time.

@@ -13,7 +13,8 @@ import (
 
 // This file has the old forms of files that stay in use.
 
-// removedUsageFile has the end of the newest period whose usage was removed. Release 0.3.0 has that only as the time of the file.
+// removedUsageFile has the end of the newest period whose usage was removed. Release 0.3.0 has that only as the time of
+// the file.
 const removedUsageFile = "usage/removed"
 
 // dateRemovedUsage writes that time into the file, which keeps it.
@@ -25,9 +26,9 @@ func (f *Folder) dateRemovedUsage() {
 	}
 }
 
-// noteUndatedRemovals notes when the names have lost their tenants that release 0.3.0 has removed from the tenants file. It has
-// written no time, so they get the present one. It has deleted nothing either, so they count as renames: only the same ID gets
-// back what the name had.
+// noteUndatedRemovals notes when the names have lost their tenants that release 0.3.0 has removed from the tenants
+// file. It has written no time, so they get the present one. It has deleted nothing either, so they count as renames:
+// only the same ID gets back what the name had.
 func (f *Folder) noteUndatedRemovals() {
 	var lost []tenant.LostName
 	known := f.Orders.Book.LostNames()
@@ -40,7 +41,8 @@ func (f *Folder) noteUndatedRemovals() {
 	f.Orders.Book.NoteLostNames(lost...)
 }
 
-// ScalingState returns the content of autoscale.json with the names of today. Release 0.1.0 has "held" in place of "paused".
+// ScalingState returns the content of autoscale.json with the names of today. Release 0.1.0 has "held" in place of
+// "paused".
 func ScalingState(text []byte) []byte {
 	var top map[string]json.RawMessage
 	var clusters map[string]map[string]json.RawMessage

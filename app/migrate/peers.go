@@ -36,7 +36,8 @@ func (f *Folder) importPeers(known map[string]savedBalancer) {
 				return err
 			}
 			f.importBalancer(node, node[:max(strings.LastIndexByte(node, '-'), 0)], seen)
-			if book, isMarked := bytes.CutPrefix(text, []byte(spentMark)); !isMarked || !f.Usage.ImportSpent(node, book) {
+			if book, isMarked := bytes.CutPrefix(text, []byte(spentMark)); !isMarked ||
+				!f.Usage.ImportSpent(node, book) {
 				return errors.New("it is no list of used quotas")
 			}
 			return nil
@@ -44,15 +45,16 @@ func (f *Folder) importPeers(known map[string]savedBalancer) {
 	}
 }
 
-// importBalancer notes one that has been stopped for the upgrade. Bills need it, and it lists itself when it starts again.
+// importBalancer notes one that has been stopped for the upgrade. Bills need it, and it lists itself when it starts
+// again.
 func (f *Folder) importBalancer(node, name string, seen time.Time) {
 	if _, isKnown := f.Orders.Store.Balancer(node); !isKnown {
 		f.Orders.Store.Import(store.Balancer{Node: node, Name: name, Site: f.Site, End: store.Lost}, seen)
 	}
 }
 
-// endBalancersWithoutStore ends the entries that release 0.4.0 has made for load balancers of earlier ones. These cannot leave
-// the list, so their entries have the time at which they run out.
+// endBalancersWithoutStore ends the entries that release 0.4.0 has made for load balancers of earlier ones. These
+// cannot leave the list, so their entries have the time at which they run out.
 func (f *Folder) endBalancersWithoutStore() {
 	list := f.Orders.Store.Kind(store.ListKind)
 	for _, r := range list.Select(store.Record.IsOn) {

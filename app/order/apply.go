@@ -81,7 +81,8 @@ func (e *Env) isAnyAway(counts func(store.Balancer) bool) bool {
 	self, _ := e.Store.Balancer(e.Node)
 	all := e.Store.Standings()
 	return slices.ContainsFunc(e.Store.Balancers(), func(b store.Balancer) bool {
-		return b.Site == self.Site && b.End != store.Forgotten && (b.End == 0 || time.Since(time.UnixMilli(b.EndedAt)) < awayMax) && counts(b) &&
+		return b.Site == self.Site && b.End != store.Forgotten &&
+			(b.End == 0 || time.Since(time.UnixMilli(b.EndedAt)) < awayMax) && counts(b) &&
 			!slices.ContainsFunc(all, func(s store.Standing) bool {
 				return s.IsConnected && s.Name == b.Name && (b.End != 0 || s.Node == b.Node)
 			})

@@ -8,5 +8,6 @@ type Command struct {
 	Args                      []string                  // names of parameters
 	Check                     func(args []string) error // nil: they must not be empty
 	Print                     func(Response) []string   // lines; the notes follow them
-	PrintsValue               bool                      // scripts take its output as a value, so the notes go to standard error
+	// scripts take its output as a value, so the notes go to standard error
+	PrintsValue bool
 }

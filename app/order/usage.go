@@ -15,7 +15,8 @@ func usageFetches() Kind {
 			DSN string `body:"dsn" doc:"its connection string"`
 		}) (*FetchedUsage, error) {
 			if in.DSN == "" {
-				return nil, &FieldError{"dsn", errors.New("dsn is missing; expected the connection string that the section store had")}
+				return nil, &FieldError{"dsn",
+					errors.New("dsn is missing; expected the connection string that the section store had")}
 			}
 			n, err := c.FetchUsage(c, in.DSN)
 			if err != nil {

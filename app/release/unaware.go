@@ -32,7 +32,8 @@ func (r *Record) began() int64 { return r.Stages[0].Since.UnixMilli() }
 
 func (r *Record) originOfResults() int64 { return cmp.Or(r.resultsOf, r.Stages[0].Since.UnixNano()) }
 
-// hasMissed reports whether a release was started without knowing of a finish. Imported records do not say what they know.
+// hasMissed reports whether a release was started without knowing of a finish. Imported records do not say what they
+// know.
 func (r *Record) hasMissed(f lastFinish) bool {
 	return f.Began != 0 && len(r.Knows) > 0 && r.State != balancer.Finished && r.began() != f.Began && !slices.Contains(r.Knows, f.Began)
 }

@@ -10,8 +10,9 @@ import (
 	"jetway/tenant/meter"
 )
 
-// A journal has only names. A second file has its lines again, with the ID and the plan. What only the journal has counts
-// without them, and at the time when the journal was last written. Both processes of an upgrade use the same two files.
+// A journal has only names. A second file has its lines again, with the ID and the plan. What only the journal has
+// counts without them, and at the time when the journal was last written. Both processes of an upgrade use the same two
+// files.
 
 const (
 	// ownersSuffix follows the name of the journal.

@@ -53,7 +53,8 @@ func (k *Keeper) RemoveBilledJournals() error {
 
 // isBilled reports whether a file is a journal that has become records since it was copied.
 func (f *folder) isBilled(in file) bool {
-	return in.suffix == openSuffix && exists(f.pathOf(in.stem, openSuffix+ownersSuffix)) && // one without owners can be late usage
+	// one without owners can be late usage
+	return in.suffix == openSuffix && exists(f.pathOf(in.stem, openSuffix+ownersSuffix)) &&
 		f.hasRecords(in.stem) && f.isPartOf(&in, f.fileOf(in.stem, in.period))
 }
 

@@ -107,8 +107,9 @@ func (p *Prober) probeWith(ctx context.Context, j *job, t *balancer.CheckTarget,
 		if h.Type == balancer.CheckTCP && t.Endpoint.MemberTLS.HostAsSNI && refusesName(err) { // it may accept only the names that clients use
 			return balancer.CheckResult{RequestSent: true, Detail: "responds", Took: time.Since(began)}, true
 		} else if err != nil {
-			return balancer.CheckResult{Err: shortError(err, t), NoResponse: timedOut(err), HungUp: !watched.hasData.Load(),
-				Slow: timedOut(err) && h.Type == balancer.CheckTCP, RequestSent: true}, true
+			return balancer.CheckResult{Err: shortError(err, t), NoResponse: timedOut(err),
+				HungUp: !watched.hasData.Load(),
+				Slow:   timedOut(err) && h.Type == balancer.CheckTCP, RequestSent: true}, true
 		}
 		conn = c
 	}

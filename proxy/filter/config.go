@@ -21,7 +21,8 @@ import (
 type Config struct {
 	// other settings for some requests of a host, by path, method, header or query, see [rules](routing.md#rules); a lower
 	// level replaces the list, apart from its [guards](routing.md#guards), and `off` ends these too.
-	// A guard knows the usual ways in which members read a path, parameter or header, but not all, and reads no body, so
+	// A guard knows the usual ways in which members read a path, parameter or header, but not all, and reads no body,
+	// so
 	// keep your application's own checks. With Fastify 4, use 4.26 or later and set `useSemicolonDelimiter: false`, or a `;` passes the guards of host patterns and those that a parameter lifts,
 	// and hides the parameter of a rewrite. A `;` before the last segment gets 400 if the rule lifts or replaces a login, and the path up to it has another rule. `jetway check` does not warn if a rule hides the limits of another, has a `tenant_burst` without a rate, or has
 	// timeouts beyond `total`. `jetway explain` shows no timeouts or retries, and names the service for a limit of its sub-domain
@@ -71,7 +72,8 @@ type Config struct {
 	// Its requests count as load, and so wake an empty elastic cluster; with a 5xx they count as errors, also for alarms. A bill never has them as `refused`
 	Respond *Respond `key:"respond" short:"status" whole:"redirect_to"`
 	// members get [another path or Host](routing.md#changed-paths); parameters of `Link`, such as `imagesrcset`, are not translated. A group such as `$1` keeps the
-	// suffix that affinity `route` adds to `;jsessionid=`. `explain` shows the result, and hides only a variable behind a `?` that is written in the file, if its value has 6 characters or more and no `$1`, which counts as a group
+	// suffix that affinity `route` adds to `;jsessionid=`. `explain` shows the result, and hides only a variable behind
+	// a `?` that is written in the file, if its value has 6 characters or more and no `$1`, which counts as a group
 	URLRewrite *URLRewrite `key:"url_rewrite" whole:""`
 
 	Off []string // keys that the file has switched off

@@ -53,7 +53,8 @@ const (
 
 // SQL is a database with a table of tenants.
 type SQL struct {
-	// use mysql also for MariaDB; for sqlite, the dsn is the name of the file, see [connections](tenants.md#connections)
+	// use mysql also for MariaDB; for sqlite, the dsn is the name of the file, see
+	// [connections](tenants.md#connections)
 	Driver Driver `key:"driver,required" words:"postgres,mysql,sqlite"`
 	// address of the database in the format of its driver; if it comes from an environment variable, such as
 	// `${TENANTS_DSN}`, Jetway never shows it. Of several hosts, an earlier one is used again about a minute after its return; Jetway does not leave one that lags or denies a query,

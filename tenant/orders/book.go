@@ -36,8 +36,9 @@ type Book struct {
 	tagTable  *store.Table
 	ownTags   atomic.Pointer[[]string] // see tags
 	usesStore atomic.Bool
-	// formerNames has for a name the orders that tenants took along when they gave it up. Other sites and imported files
-	// can still have them under that name. It also has the keys of other sites' records whose tenant was gone there and here.
+	// formerNames has for a name the orders that tenants took along when they gave it up. Other sites and imported
+	// files can still have them under that name. It also has the keys of other sites' records whose tenant was gone
+	// there and here.
 	formerNames *store.Table
 	// renamed has the tenants that have another name in our directory than in their record, or have had that. A peer with
 	// another directory can change the record back.

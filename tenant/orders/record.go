@@ -138,7 +138,8 @@ func (r *Record) CheckState(service string, next tenant.State) error {
 		switch {
 		case next.MayReplace(r.StateIn(in).State):
 		case r.StateIn("").State == tenant.Suspended:
-			return fmt.Errorf(`tenant %s is suspended, and only "jetway tenants state %[1]s active" ends that`, r.Tenant)
+			return fmt.Errorf(`tenant %s is suspended, and only "jetway tenants state %[1]s active" ends that`,
+				r.Tenant)
 		default:
 			return fmt.Errorf(`tenant %s is suspended in service %s, and only `+
 				`"jetway tenants state %[1]s active --service %[2]s" ends that`, r.Tenant, in)

@@ -182,7 +182,8 @@ func (t *Tenant) SetSettings(text string) {
 	t.noteList(markSetting)
 }
 
-// ReduceSettings removes the settings that a valid text lacks. Those that only a load balancer which is cut off has stay.
+// ReduceSettings removes the settings that a valid text lacks. Those that only a load balancer which is cut off has
+// stay.
 func (t *Tenant) ReduceSettings(text string) {
 	tenant.SplitSettings(text, func(key, value string) { t.set(markSetting+key, value, true) })
 }

@@ -1,8 +1,8 @@
 // Package promised guards the two promises of docs/upgrading.md.
 //
-// names.txt has the names that the manual shows, in sections. The package that owns the names of a section passes them to
-// Names, in a test whose name begins with TestPromised. A name can go if CHANGELOG.md has its upgrade step. To add the names of
-// today:
+// names.txt has the names that the manual shows, in sections. The package that owns the names of a section passes them
+// to Names, in a test whose name begins with TestPromised. A name can go if CHANGELOG.md has its upgrade step. To add
+// the names of today:
 //
 //	UPDATE_GOLDEN=1 go test -run Promised ./...
 //
@@ -50,8 +50,8 @@ func Listed(t testing.TB, section string) (names []string) {
 	return names
 }
 
-// Names fails the test if a name of a section is not among those of today, and has no upgrade step. With JETWAY_LONG=1, it
-// also fails if one of today is not in the list.
+// Names fails the test if a name of a section is not among those of today, and has no upgrade step. With JETWAY_LONG=1,
+// it also fails if one of today is not in the list.
 func Names(t testing.TB, section string, today []string) {
 	t.Helper()
 	if len(today) == 0 {
@@ -74,8 +74,8 @@ func Names(t testing.TB, section string, today []string) {
 	}
 }
 
-// withoutStep returns the listed names that are gone, unless the newest release of the changelog has a part of them in backticks
-// that no remaining name has. A value behind a colon does not count.
+// withoutStep returns the listed names that are gone, unless the newest release of the changelog has a part of them in
+// backticks that no remaining name has. A value behind a colon does not count.
 func withoutStep(listed, today []string, changelog string) []string {
 	gone := missing(listed, today)
 	remaining := missing(listed, gone)
