@@ -38,7 +38,7 @@ func csvSchema(c *Columns, content string) sheet.Schema {
 	}
 	if m := c.Import; m != nil {
 		s.Ignored = slices.Concat(c.Ignored, m.used(), m.ignored)
-		s.HowToIgnore, s.ListsAll = ", and the columns in --ignore", true
+		s.HowToIgnore, s.ListsAll, s.IsExport = ", and the columns in --ignore", true, true
 	}
 	s.Columns[idColumn].Required = s.Columns[idColumn].Name != ""
 	if c.IDColumnOptional && sheet.NewReader(content, s).Err() != nil {

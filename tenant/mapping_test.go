@@ -125,3 +125,15 @@ func TestIgnoreColumnsIsForTheDirectory(t *testing.T) {
 		}
 	}
 }
+
+// TestImportSkipsNoRowAsComment: the name of a company can begin with #.
+func TestImportSkipsNoRowAsComment(t *testing.T) {
+	const header, flags = "company,name,is_active\n", "ignore:company on:is_active=true"
+	if _, err := readMapped(t, header+"#1 Plumbing,hh,f\nDune,dune,t\n", flags); err == nil {
+		t.Error("the table is taken without its first row")
+	}
+	file, err := readMapped(t, header+"# a comment\n\"#1 Plumbing\",hh,f\n", flags)
+	if err != nil || len(file.Entries) != 1 || !file.Entries[0].Inactive {
+		t.Errorf("with quotes: %+v, %v", file, err)
+	}
+}

@@ -91,6 +91,7 @@ func switchWords() []string {
 		"suspension", "deleted", "removed", "archived", "discarded", "trashed", "cancel", "canceled", "cancelled",
 		"blocked", "banned", "locked", "closed", "frozen", "paused", "terminated", "churned", "revoked", "expired",
 		"expires", "expiry", "expiration", "endsat", "endedat", "until", "delinquent", "overdue", "pastdue", "unpaid",
+		"deactivation", "deletion", "destroyed", "termination",
 	}
 }
 

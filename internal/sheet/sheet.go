@@ -32,6 +32,7 @@ type Schema struct {
 	Ignored     []string // other columns, which need no warning
 	HowToIgnore string   // ends the warning about the rest
 	ListsAll    bool     // that warning names them all, and not only the first ones
+	IsExport    bool     // another program has written it, so a line that begins with # can be a row
 	// Check returns an error unless values, in the order of Columns, are a valid row.
 	Check func(values []string) error
 }
@@ -91,6 +92,9 @@ func (r *Reader) Next() bool {
 	s := &r.scanner
 	for before := len(s.cells); r.err == nil && s.next(); before = 0 {
 		switch h := r.header; {
+		case s.isComment && r.mayBeRow():
+			r.Fail(problem.New("it begins with #, but has all columns", "quotes around its first cell, or no such line"))
+			return false
 		case s.isComment:
 			r.checkComment(before)
 			return true
@@ -110,6 +114,13 @@ func (r *Reader) Next() bool {
 		return true
 	}
 	return false
+}
+
+// mayBeRow reports whether the current comment can also be a row of an export whose first column has free text.
+func (r *Reader) mayBeRow() bool {
+	s, h := &r.scanner, r.header
+	return r.schema.IsExport && h != nil && s.start > h.start && !s.quotedComments && s.cells == nil &&
+		!s.isRemoved() && strings.Count(s.row(), string(s.separator)) >= len(h.names)-1
 }
 
 const wantNoNull = "an empty cell, as from COALESCE(column, '')"
