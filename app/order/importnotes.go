@@ -42,12 +42,29 @@ func (n importNotes) texts() (list []string) {
 
 // importHosts is setHosts for an import.
 func (c *Call) importHosts(t *stored.Tenant, hosts []Host, notes *importNotes) error {
+	had, isEmpty, lost := map[string]bool{}, len(hosts) == 0, ""
 	for _, old := range t.Hosts() {
-		if len(hosts) > 0 && !slices.ContainsFunc(hosts, func(h Host) bool { return strings.EqualFold(strings.TrimSuffix(h.Host, "."), old.Host) }) {
-			notes.add("lose a host", t.Name, "the new list lacks "+old.Host)
-			break
+		isListed := func(h Host) bool { return strings.EqualFold(strings.TrimSuffix(h.Host, "."), old.Host) }
+		switch had[old.Host] = true; {
+		case slices.ContainsFunc(hosts, isListed):
+		case t.IsHostUnproved(old.Host): // an export lacks it
+			hosts = append(slices.Clip(hosts), Host{Host: old.Host})
+		case lost == "" && !isEmpty:
+			lost = old.Host
+			notes.add("lose a host", t.Name, "the new list lacks "+lost)
 		}
 	}
+	err := c.replaceHosts(t, hosts, notes)
+	for _, h := range t.Hosts() {
+		if !had[h.Host] { // the operator vouches for it, and an export has only hosts that were proved
+			t.SetHostUnproved(h.Host, false)
+		}
+	}
+	return err
+}
+
+// replaceHosts also takes hosts that the configuration does not serve, with a note.
+func (c *Call) replaceHosts(t *stored.Tenant, hosts []Host, notes *importNotes) error {
 	if c.usesStore() {
 		err := c.setHosts(t, hosts, true)
 		if err == nil {

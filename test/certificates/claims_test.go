@@ -81,6 +81,12 @@ func TestClaimsNeedProof(t *testing.T) {
 	send("PUT /bolt/hosts/www.bolt.test?target=staff.example.net", 422)
 	send("PUT /bolt/hosts/www.bolt.test?target=www.app.example.com", 422)
 
+	const list = `{"tenants": [{"name": "bolt", "hosts": [{"host": "bolt.test", "target": "bolt.app.example.com"}]}]}`
+	if status, body := j.Call("POST", "/api/v1/stored-tenants", list); status != 200 {
+		t.Fatalf("the import gives %d %s", status, body)
+	}
+	await("bolt.test", "bolt") // it has no DNS record; the claim of shop.acme.test stays, as the last step shows
+
 	reload(vouching)
 	await("shop.acme.test", "bolt")
 }
